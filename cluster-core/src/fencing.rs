@@ -208,7 +208,7 @@ fn has_lasting_work(ledger: &Ledger, id: NodeId) -> bool {
 
 fn is_due(ledger: &Ledger, id: NodeId, node: &Node, death: &DeathRecord) -> bool {
     let is_needed = ledger.must_be_fenced(id) || ledger.unconfirmed_nodes().contains(&id);
-    if node.off.is_some() || death.is_drill() {
+    if node.off.is_some() || death.evidence.is_drill() {
         return false;
     }
     match node.state {

@@ -13,6 +13,7 @@ pub mod cron;
 pub mod cut_detector;
 pub mod database;
 pub mod diagnosis;
+pub mod driver;
 pub mod fencing;
 pub mod founding;
 pub mod health;

@@ -5,7 +5,7 @@
 
 use crate::{
     ids::NodeId,
-    ledger::{Driver, Kind, Ledger, Node, Role, Slot, Workload},
+    ledger::{Kind, Ledger, Node, Role, Slot, Workload},
     recovery::{placement, places},
     text::{Text, ToText, catalogue::evidence},
 };
@@ -38,7 +38,7 @@ struct Requirement {
 impl Requirement {
     fn of(workload: &Workload) -> Self {
         let spec = &workload.spec;
-        let unit = if let Driver::Systemd { unit } = &spec.driver { Some(unit.clone()) } else { None };
+        let unit = spec.driver.unit().map(str::to_owned);
         Self { require: spec.placement.require.clone(), needs: placement::needs(spec), unit }
     }
 
@@ -92,7 +92,7 @@ impl NeededNodes {
     fn insert(&mut self, name: &str, workload: &Workload) {
         let requirement = Requirement::of(workload);
         let wanted = workload.slots.iter().filter(|(index, _)| workload.wants(**index));
-        let with_data = wanted.filter(|_| workload.spec.data.is_some());
+        let with_data = wanted.filter(|_| workload.spec.storage.has_snapshots());
         let nodes: BTreeSet<NodeId> = with_data.filter_map(|(_, slot)| node_with_data(slot)).collect();
         for node in &nodes {
             self.by_data.entry(*node).or_default().insert(name.to_owned());

@@ -60,6 +60,6 @@ impl NodeProfile {
     #[must_use]
     pub fn cannot_pause(&self, driver: &Driver) -> bool {
         let has = |weakness: Weakness| self.lacks.contains_key(&weakness.key());
-        has(Weakness::Pause) || (driver.uses_containers() && has(Weakness::ContainerPause))
+        has(Weakness::Pause) || (driver.capabilities().uses_containers && has(Weakness::ContainerPause))
     }
 }

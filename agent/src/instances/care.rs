@@ -107,7 +107,7 @@ impl Instances {
         let Self { of_instance, wanted, running, paused, unchecked, checks, supervisor, .. } = self;
         let checks_of = |(instance, started_at): (&InstanceId, &WallTime)| {
             let Wanted { spec, process, .. } = wanted.get(of_instance.get(instance)?)?;
-            let runner = Runner::of(&spec.driver);
+            let runner = holdfast_workload::drivers::runtime(&spec.driver).runner();
             let target =
                 supervisor.started(*instance).map(|state| Target { exe: OWN_PROGRAM.into(), state, runner });
             Some((
@@ -184,7 +184,7 @@ impl Instances {
         let data = Data {
             settings,
             variables: drivers::store_variables(spec),
-            every: Duration::from_millis(spec.data.as_ref()?.backup.every_ms),
+            every: Duration::from_millis(spec.storage.snapshots()?.backup.every_ms),
             restored: restore.is_some(),
             reports_start: self.follows_data(),
         };

@@ -183,7 +183,7 @@ impl Instances {
         self.of_instance
             .get(&instance)
             .and_then(|key| self.wanted.get(key))
-            .is_some_and(|wanted| wanted.spec.database.is_some())
+            .is_some_and(|wanted| wanted.spec.storage.has_servers())
     }
 
     pub fn server_news(&mut self, now: Instant, ServerNews { instance, mut report }: ServerNews) {

@@ -200,8 +200,8 @@ impl Instances {
         let waits =
             !self.unidentified.is_empty() || !self.awaited.is_empty() || !self.reported_addresses.is_empty();
         // So does the role of a database's server.
-        let waits =
-            waits || (seen != self.seen && self.wanted.values().any(|wanted| wanted.spec.database.is_some()));
+        let waits = waits
+            || (seen != self.seen && self.wanted.values().any(|wanted| wanted.spec.storage.has_servers()));
         let waits = waits || self.serving.is_draining() || self.maintenance != ledger.maintenance;
         let changed = seen.filter(|_| now < self.apply_all_at && !waits);
         if let Some(mut changed) = changed.and_then(|seen| ledger.workloads.changed_since(seen)) {

@@ -5,7 +5,7 @@ use super::{Instances, Key};
 use cluster_core::{
     ids::InstanceId,
     instance::{Advice, Cause, Exit, Outcome},
-    ledger::{Driver, Feature, StopSignal, WorkloadSpec},
+    ledger::{Feature, StopSignal, WorkloadSpec},
 };
 use holdfast_common::clock;
 use holdfast_workload::last_words::went_to_background;
@@ -64,8 +64,11 @@ impl Instances {
             return false;
         }
         if spec.checks.is_empty() {
-            let least_ms =
-                if spec.driver == Driver::Exec { PROCESS_WORKED_AFTER_MS } else { SERVICE_WORKED_AFTER_MS };
+            let least_ms = if spec.driver.capabilities().runs_host_command {
+                PROCESS_WORKED_AFTER_MS
+            } else {
+                SERVICE_WORKED_AFTER_MS
+            };
             return ran_ms >= least_ms;
         }
         let has_passed =

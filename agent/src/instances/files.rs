@@ -172,7 +172,7 @@ impl Instances {
         let target = Target {
             exe: OWN_PROGRAM.into(),
             state: self.supervisor.started(*instance)?,
-            runner: Runner::of(&wanted.spec.driver),
+            runner: holdfast_workload::drivers::runtime(&wanted.spec.driver).runner(),
         };
         Some(Progress::Runs(Job::spawn(
             self.files.installation(&order.spec, wanted).reload(wanted.spec.clone(), target),

@@ -32,7 +32,7 @@ impl Instances {
     fn suspend_checks_of_units(&mut self) {
         let is_suspended = |(instance, key): &(&InstanceId, &Key)| {
             self.is_in_maintenance(key)
-                && self.wanted.get(*key).is_some_and(|wanted| units::unit_of(&wanted.spec).is_some())
+                && self.wanted.get(*key).is_some_and(|wanted| wanted.spec.driver.unit().is_some())
                 && (self.unchecked.contains(instance) || self.serving.is_healthy(**instance))
         };
         let unchecked = self.of_instance.iter().filter(is_suspended).map(|(instance, _)| *instance).collect();

@@ -32,7 +32,7 @@ impl Instances {
             .wanted
             .get(key)
             .filter(|_| Feature::Readiness.is_in(self.level) && self.of_instance.contains_key(&instance));
-        let Some(output) = wanted.and_then(|wanted| drivers::waits_for(&wanted.spec)) else { return };
+        let Some(output) = wanted.and_then(|wanted| wanted.spec.driver.awaited(&wanted.spec)) else { return };
         if ClientFiles::of(instance).count_readiness().is_ok() {
             let check = READY_CHECK.to_owned();
             let report =

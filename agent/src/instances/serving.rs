@@ -59,7 +59,7 @@ impl Instances {
             let Some(wanted) = wanted.filter(|_| !self.serving.is_healthy(*instance)) else { continue };
             let has_passed = |check: &str| self.passed.get(instance).is_some_and(|all| all.contains(check));
             let is_ready = !Feature::Readiness.is_in(self.level)
-                || drivers::waits_for(&wanted.spec).is_none()
+                || wanted.spec.driver.awaited(&wanted.spec).is_none()
                 || has_passed(READY_CHECK);
             if is_ready && wanted.spec.checks.iter().all(|check| has_passed(&check.probe.to_string())) {
                 self.serving.note_healthy(*instance);

@@ -5,7 +5,7 @@ use cluster_core::{
     ids::InstanceId,
     instance::{Event, Outcome, Placement},
     lease::LONG_LEASE_MS,
-    ledger::{Driver, Feature, Report},
+    ledger::{Feature, Report},
     text::{Text, ToText, catalogue::starts},
     time::Instant,
 };
@@ -104,7 +104,7 @@ impl Instances {
         {
             return false;
         }
-        let is_ready = drivers::is_examined(&wanted.spec, &self.abilities.borrow())
+        let is_ready = drivers::runtime(&wanted.spec.driver).is_examined(&self.abilities.borrow())
             && self.files.has_secrets(&wanted.spec, wanted.secrets_through)
             && self.has_addresses(key)
             && self.taken_ports(key).is_empty();
@@ -113,7 +113,7 @@ impl Instances {
 
     /// A start without its volume would only use up the restarts. It waits until the leader places the instance again.
     fn has_volume(&self, key: &Key) -> bool {
-        let needs_volume = self.wanted.get(key).is_some_and(|wanted| wanted.spec.volume.is_some());
+        let needs_volume = self.wanted.get(key).is_some_and(|wanted| wanted.spec.storage.has_volume());
         !needs_volume || holdfast_volume::RunDirectory::of(self.identity.node, &key.0).is_served()
     }
 
@@ -152,7 +152,7 @@ impl Instances {
         placement: Placement,
         installed: Installed,
     ) -> Result<GuardSpec, Text> {
-        let is_process = spec.driver == Driver::Exec;
+        let is_process = spec.driver.capabilities().runs_host_command;
         let mut guard = GuardSpec {
             instance,
             workload: spec.name.clone(),
@@ -171,7 +171,7 @@ impl Instances {
             isolation_grace_ms: spec.recovery.isolation_grace_ms,
             lease_ms: if placement.epoch.is_long() { LONG_LEASE_MS } else { self.lease_ms },
             logs: LogLimits::default(),
-            origin: Origin { created_at: *created_at, in_journal: units::unit_of(spec).is_some() },
+            origin: Origin { created_at: *created_at, in_journal: spec.driver.unit().is_some() },
             secrets: spec
                 .exec
                 .secrets

@@ -1,11 +1,7 @@
 //! Stops instances, tells their guards about the last snapshot, and removes what is left of them.
 
 use super::{Instances, Key, desired::instances_here};
-use cluster_core::{
-    ids::InstanceId,
-    ledger::{Driver, Ledger},
-    time::Instant,
-};
+use cluster_core::{ids::InstanceId, ledger::Ledger, time::Instant};
 use holdfast_common::files;
 use holdfast_guard::spec::StopMethod;
 use holdfast_workload::drivers;
@@ -20,8 +16,9 @@ impl Instances {
         for (name, index, placement) in instances_here(ledger, self.identity.node) {
             // An instance that waits for its replacement keeps the settings that it has.
             let current = ledger.workloads.get(name).filter(|workload| !workload.is_outdated(placement));
-            let Some(spec) =
-                current.map(|workload| &workload.spec).filter(|spec| spec.driver == Driver::Exec)
+            let Some(spec) = current
+                .map(|workload| &workload.spec)
+                .filter(|spec| spec.driver.capabilities().runs_host_command)
             else {
                 continue;
             };
@@ -43,7 +40,8 @@ impl Instances {
         }
         self.running.remove(&instance);
         // The client process of an engine needs a little longer than the service.
-        let wanted = self.wanted.get(key).filter(|wanted| wanted.spec.driver == Driver::Exec);
+        let wanted =
+            self.wanted.get(key).filter(|wanted| wanted.spec.driver.capabilities().runs_host_command);
         let timeout = wanted.map(|wanted| Duration::from_millis(wanted.spec.recovery.stop_timeout_ms));
         let timeout = self.supervisor.stop_timeout(instance).or(timeout);
         let supervisor = self.supervisor.clone();

@@ -7,7 +7,6 @@ use cluster_core::{
     instance::Placement,
 };
 use holdfast_common::{StorageError, files};
-use holdfast_workload::units::unit_of;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
@@ -78,7 +77,7 @@ impl StoredPlacements {
     /// The units of systemd that the instances run.
     pub fn units(&self) -> Vec<String> {
         let instances = self.content().instances;
-        instances.iter().filter_map(|stored| Some(unit_of(&stored.wanted.spec)?.to_owned())).collect()
+        instances.iter().filter_map(|stored| Some(stored.wanted.spec.driver.unit()?.to_owned())).collect()
     }
 
     /// Replaces the content. It is written in the background.

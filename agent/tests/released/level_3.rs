@@ -5,7 +5,7 @@ use cluster_core::{
     ledger::{
         AccessRole, AddressProblem, AddressSpec, AddressStatus, BackupSpec, Body, Caller, CheckSpec, Command,
         DataSpec, Exit, Hardware, Hook, KeepLonger, Kind, LossScope, MoveAfter, NodeProfile, Probe, Report,
-        Settings, Severity, Snapshot, StopSignal, WorkloadSpec,
+        Settings, Severity, Snapshot, StopSignal, Storage, WorkloadSpec,
     },
     text::{
         Text,
@@ -182,7 +182,11 @@ fn with_data() -> Vec<Body> {
         keep_longer: KeepLonger { hourly: 24, daily: 7, weekly: 5 },
     };
     let mut spec = WorkloadSpec::new("db", Kind::Singleton, &["/bin/true"]);
-    spec.data = Some(DataSpec { path: "/srv/db".to_owned(), backup, may_lose_ms: Some(HOUR_MS) });
+    spec.storage = Storage::Snapshots(Box::new(DataSpec {
+        path: "/srv/db".to_owned(),
+        backup,
+        may_lose_ms: Some(HOUR_MS),
+    }));
     spec.recovery.move_after = MoveAfter::Lost(60_000);
     let apply = || Body::WorkloadsApplied { specs: vec![spec.clone()], if_version: None };
     let placed =

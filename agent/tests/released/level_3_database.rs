@@ -4,7 +4,7 @@ use cluster_core::{
     ids::{BootId, Generation, Incarnation, InstanceId, LeaseEpoch, NodeId, SessionId},
     ledger::{
         Body, DATABASE_PORT, DataMark, DatabaseSpec, Kind, Leading, NodeProfile, Report, RoleChange,
-        ServerReport, ServerState, WorkloadSpec,
+        ServerReport, ServerState, Storage, WorkloadSpec,
     },
     time::WallTime,
 };
@@ -18,8 +18,11 @@ pub fn entries(first: u64) -> Vec<Body> {
     let profile = NodeProfile { name: "n9".to_owned(), feature_level: 3, ..NodeProfile::default() };
     let (boot, session, incarnation) = (BootId(9), SessionId(9), Incarnation(1));
     let mut spec = WorkloadSpec::new("pg", Kind::Replicas, &[]);
-    spec.database =
-        Some(Box::new(DatabaseSpec { version: 15, path: "/srv/pg".to_owned(), ..DatabaseSpec::default() }));
+    spec.storage = Storage::Postgresql(Box::new(DatabaseSpec {
+        version: 15,
+        path: "/srv/pg".to_owned(),
+        ..DatabaseSpec::default()
+    }));
     (spec.ports, spec.recovery.keep_on_isolation) = ([(DATABASE_PORT.to_owned(), 5432)].into(), true);
     let report = |report| Body::InstanceReported {
         node,

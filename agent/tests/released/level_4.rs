@@ -6,8 +6,8 @@ use cluster_core::{
     ids::{BootId, ClusterId, CopyId, Generation, Incarnation, InstanceId, LeaseEpoch, NodeId, SessionId},
     ledger::{
         ArchiveState, Body, Command, DATABASE_PORT, DataMark, DatabaseSpec, DirectorySummary, Kind, Leading,
-        MountState, NodeProfile, Report, RoleChange, ServerReport, ServerState, Settings, Standby, SyncMode,
-        Verification, VolumeReport, VolumeSpec, VolumeUsage, WorkloadSpec,
+        MountState, NodeProfile, Report, RoleChange, ServerReport, ServerState, Settings, Standby, Storage,
+        SyncMode, Verification, VolumeReport, VolumeSpec, VolumeUsage, WorkloadSpec,
     },
     time::WallTime,
 };
@@ -126,7 +126,7 @@ fn volume(version: u64) -> Vec<Body> {
 
 fn spec_with_volume() -> WorkloadSpec {
     let mut spec = WorkloadSpec::new("files", Kind::Singleton, &["/bin/true"]);
-    spec.volume = Some(Box::new(VolumeSpec {
+    spec.storage = Storage::of_volume(VolumeSpec {
         path: "/srv/files".to_owned(),
         copies: 2,
         size_bytes: Some(1 << 30),
@@ -135,7 +135,7 @@ fn spec_with_volume() -> WorkloadSpec {
         from: Some("n1".to_owned()),
         port: 7_500,
         expected_bytes: 0,
-    }));
+    });
     spec
 }
 
@@ -147,8 +147,11 @@ fn number(server: u32) -> u64 {
 fn spec() -> WorkloadSpec {
     let mut spec = WorkloadSpec::new(NAME, Kind::Replicas, &[]);
     spec.replicas = 2;
-    spec.database =
-        Some(Box::new(DatabaseSpec { version: 15, path: "/srv/pg".to_owned(), ..DatabaseSpec::default() }));
+    spec.storage = Storage::Postgresql(Box::new(DatabaseSpec {
+        version: 15,
+        path: "/srv/pg".to_owned(),
+        ..DatabaseSpec::default()
+    }));
     spec.ports = [(DATABASE_PORT.to_owned(), 5432)].into();
     spec.recovery.keep_on_isolation = true;
     spec

@@ -6,7 +6,7 @@ use cluster_core::{
         ArchiveContent, ArchiveOrder, ArchiveReport, ArchiveSpec, BackupResult, BaseBackup, Body, ClientTls,
         DATABASE_PORT, DataMark, DatabaseOrigin, DatabaseSpec, Kind, Leading, Report, RestorableSpan,
         RestorePoint, RestoreTest, RoleChange, Secret, ServerReport, ServerSoftware, ServerState, ServerTls,
-        UpgradeReport, UpgradeResult, UpgradeStage, WorkloadSpec,
+        Storage, UpgradeReport, UpgradeResult, UpgradeStage, WorkloadSpec,
     },
     time::WallTime,
 };
@@ -116,7 +116,7 @@ pub fn spec(version: u32) -> WorkloadSpec {
     const DAY_MS: u64 = 86_400_000;
     let (to, password) = ("/mnt/backup".to_owned(), Some(Secret::File("/etc/archive".to_owned())));
     let mut spec = WorkloadSpec::new(NAME, Kind::Replicas, &[]);
-    spec.database = Some(Box::new(DatabaseSpec {
+    spec.storage = Storage::Postgresql(Box::new(DatabaseSpec {
         version,
         path: format!("/srv/{version}/bank"),
         origin: Some(DatabaseOrigin {

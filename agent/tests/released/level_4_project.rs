@@ -70,7 +70,7 @@ fn completed(mut spec: WorkloadSpec) -> WorkloadSpec {
         project.host_paths.push("/mnt/photos".to_owned());
         project.external_networks.push("proxy".to_owned());
     }
-    if let Some(volume) = &mut spec.volume {
+    if let Some(volume) = spec.storage.volume_mut() {
         volume.expected_bytes = 1 << 30;
     }
     spec

@@ -6,7 +6,8 @@ use cluster_core::{
     ledger::{
         ArchiveOrder, ArchiveReport, Body, Command, DataSource, DirectorySummary, FoundDirectory, FoundImage,
         ImageContent, ImageRank, Inventory, Kind, Lineage, Loss, NodeProfile, ProgramId, Report,
-        RestorePoint, RestoredState, RoleChange, ServerReport, Settings, VolumeEnd, VolumeSpec, WorkloadSpec,
+        RestorePoint, RestoredState, RoleChange, ServerReport, Settings, Storage, VolumeEnd, VolumeSpec,
+        WorkloadSpec,
     },
     time::WallTime,
 };
@@ -21,7 +22,7 @@ const SEARCH: u64 = 3;
 
 pub fn commands() -> Vec<Command> {
     let mut spec = WorkloadSpec::new(NAME, Kind::Singleton, &["/bin/true"]);
-    spec.volume = Some(Box::new(VolumeSpec::new(PATH, 2)));
+    spec.storage = Storage::of_volume(VolumeSpec::new(PATH, 2));
     let inventory = Box::new(inventory(&spec));
     let change = |change| Body::RoleChanged { name: format!("{NAME}.data"), change };
     let source = DataSource::Image { node: NODE, system: SYSTEM, newest: GENERATION, loss: Loss::Nothing };

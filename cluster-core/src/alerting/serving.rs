@@ -47,7 +47,7 @@ pub fn is_failing_over(ledger: &Ledger) -> bool {
         let has_new_host = |slot: &Slot| {
             let failure = slot.failure.and_then(|id| ledger.failures.get(&id));
             failure.is_some_and(|failure| failure.caused_by.is_some())
-                && (slot.placement.is_some() || workload.spec.volume.is_some())
+                && (slot.placement.is_some() || workload.spec.storage.has_volume())
         };
         workload.slots.values().any(has_new_host) && serving_instances(workload) == 0
     };

@@ -62,7 +62,7 @@ impl<'l> Database<'l> {
         Some(Self {
             ledger,
             workload,
-            spec: workload.spec.database.as_deref()?,
+            spec: workload.spec.storage.servers()?,
             roles: workload.roles.as_deref()?,
         })
     }

@@ -20,7 +20,7 @@ pub fn advise(spec: &WorkloadSpec, words: &LastWords, signs: &[Sign]) -> Advice 
     let can_move = spec.recovery.migrate
         && spec.kind != Kind::Daemon
         && spec.data_directory().is_none()
-        && spec.database.is_none();
+        && !spec.storage.has_servers();
     // The program may mean another disk, or another error. So its node must have noticed it, too.
     let is_bad =
         |sign: &Sign| matches!(sign.cause, Cause::DiskFull | Cause::DiskFailing) && sign.until.is_none();

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     ids::{FailureId, NodeId},
-    ledger::{AgentState, Cause, Diagnosis, Failure, Method, Moment, NodeState, Subject},
+    ledger::{AgentState, Cause, DeathEvidence, Diagnosis, Failure, Method, Moment, NodeState, Subject},
     text::{
         Text,
         catalogue::{causes, evidence, general},
@@ -31,7 +31,7 @@ pub fn diagnose(evidence: Evidence<'_>, id: FailureId, failure: &Failure, node: 
     let recording = evidence.recordings.get(&node);
     let mut found = Candidates::default();
     let seen = failure.last_seen_at;
-    if failure.evidence.contains(&evidence::DRILL.text()) {
+    if DeathEvidence::from(failure.evidence.clone()).is_drill() {
         found.add(Cause::Planned, 98, seen, causes::DRILL.text());
         return finish(found, recording, failure.declared_at, None, |cause| {
             words::for_node(cause, &failure.name)

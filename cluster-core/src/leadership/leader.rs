@@ -9,7 +9,7 @@ use crate::{
     diagnosis::{self, Diagnoser, Recording},
     ids::{LeaseEpoch, LogId, NodeId},
     lease::{Account, LostLeases, Observed, VoterConfig},
-    ledger::{Body, Death, Feature, Ledger, Node, NodeState},
+    ledger::{Body, Death, DeathEvidence, Feature, Ledger, Node, NodeState},
     recovery::{self, Heard, Recovery},
     text::{ToText, catalogue::evidence},
     time::{Instant, WallTime},
@@ -227,7 +227,11 @@ impl Leader {
     ) {
         let death = |v: DeathVerdict| {
             // The alert and the failure record show the evidence.
-            let drill = (inputs.is_in_drill)(v.node).then(|| evidence::DRILL.text());
+            let evidence = if (inputs.is_in_drill)(v.node) {
+                DeathEvidence::of_drill(v.evidence).into()
+            } else {
+                v.evidence
+            };
             Death {
                 epoch: inputs.view.ledger.nodes.get(&v.node).map_or(LeaseEpoch(0), |n| n.epoch),
                 node: v.node,
@@ -235,7 +239,7 @@ impl Leader {
                 last_seen_at: before(inputs.wall, v.last_seen),
                 suspected_at: before(inputs.wall, v.suspected),
                 observers: v.observers,
-                evidence: drill.into_iter().chain(v.evidence).collect(),
+                evidence,
             }
         };
         let deaths: Vec<Death> = verdicts.into_iter().map(death).collect();

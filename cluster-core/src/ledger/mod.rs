@@ -43,6 +43,10 @@ mod volumes;
 mod voters;
 mod workloads;
 
+pub use crate::driver::{
+    Driver,
+    docker::{DockerSpec, Pull},
+};
 pub use access::state::*;
 pub use addresses::{serving::Serving, state::*};
 pub use alerts::{config::*, posted::POSTED_PREFIX, state::*};
@@ -52,6 +56,7 @@ pub use bytes::Bytes;
 pub use checks::{alert_only::FailingCheck, state::*};
 pub use command::*;
 pub use compose::state::*;
+pub(crate) use compose::validate_spec::check as check_project;
 pub use data::{
     directory::HomeDirectory,
     place::{DataPlace, Wait},
@@ -79,6 +84,7 @@ pub use files::{
 pub use instances::report::*;
 pub use jobs::state::*;
 pub use leaderless::{LEADERLESS_FROM, LeaderlessSpan};
+pub use leases::evidence::DeathEvidence;
 pub use maintenance::{MaintenanceMode, MaintenancePeriod};
 pub use nodes::{
     agent_process::{AgentProcess, AgentRestart},
@@ -92,10 +98,13 @@ pub use saved::state::*;
 pub use secrets::state::*;
 pub use shared::Shared;
 pub use state::*;
+pub(crate) use validate::ensure;
 pub use volumes::{inventory::*, roles::*, state::*};
 #[cfg(test)]
 pub(crate) use workloads::index::reads_of_workloads;
 pub use workloads::index::{Mark, Sizes, Workloads};
+pub use workloads::storage::{Storage, StorageParts};
+pub(crate) use workloads::validate_runtime::is_text;
 pub use workloads::{
     bind_mount::*, container_options::*, recovery_spec::*, spec::*, start_waits::*, state::*,
 };

@@ -239,7 +239,7 @@ impl WorkloadSpec {
     #[must_use]
     pub fn needed_level(&self) -> u16 {
         let of_settings = if !self.is_of_level_3() {
-            4
+            self.driver.level().max(4)
         } else if !self.is_of_level_2() {
             3
         } else if !self.is_of_level_1() {

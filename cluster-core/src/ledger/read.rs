@@ -3,12 +3,12 @@
 use super::{
     Failure, FailureState, Feature, InstanceState, Kind, Placement, READY_CHECK, Slot, Subject, Update,
     Workload, WorkloadSpec,
-    state::{AgentState, DeathRecord, HeldInstance, Ledger, Node, NodeState, PastRecovery},
+    state::{AgentState, HeldInstance, Ledger, Node, NodeState, PastRecovery},
     voters::disaster_recovery::NO_INDEX,
 };
 use crate::{
     ids::{ClusterId, FailureId, LeaseEpoch, NodeId},
-    text::{Text, catalogue::evidence},
+    text::Text,
     time::WallTime,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -124,8 +124,9 @@ impl Ledger {
     pub fn blocking_epoch(&self, workload: &str, index: u32) -> Option<LeaseEpoch> {
         let spec = &self.workloads.get(workload)?.spec;
         let singleton = spec.runs_once();
-        let has_data =
-            self.has(Feature::ExclusiveInstances) && spec.kind == Kind::Replicas && spec.data.is_some();
+        let has_data = self.has(Feature::ExclusiveInstances)
+            && spec.kind == Kind::Replicas
+            && spec.storage.has_snapshots();
         // The workload may have been deleted since, and applied again as one that may run twice.
         let may_run_twice = !singleton && !has_data && spec.recovery.keep_on_isolation;
         let excludes = |held: &HeldInstance| match may_run_twice {
@@ -282,14 +283,6 @@ impl Workload {
     #[must_use]
     pub fn spec_of(&self, placement: &Placement) -> &WorkloadSpec {
         if self.is_outdated(placement) { self.spec_at(placement.newest_version()) } else { &self.spec }
-    }
-}
-
-impl DeathRecord {
-    /// Whether a drill has made the node silent. Its host runs on.
-    #[must_use]
-    pub fn is_drill(&self) -> bool {
-        self.evidence.contains(&evidence::DRILL.text())
     }
 }
 

@@ -80,7 +80,7 @@ impl<'l> Planned<'l> {
         ensure(spec.runs_once() && spec.data_directory().is_none(), || {
             relations::CANNOT_FOLLOW.with(&[name])
         })?;
-        ensure(partner.kind == Kind::Singleton || partner.database.is_some(), || {
+        ensure(partner.kind == Kind::Singleton || partner.storage.has_servers(), || {
             relations::CANNOT_LEAD.with(&[name, other])
         })?;
         ensure(!placement.apart.contains(other) && !partner.placement.apart.contains(name), || {

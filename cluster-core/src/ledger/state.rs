@@ -1,9 +1,9 @@
 //! The replicated state: plain data, equal on all agents. The rules are in each subject's folder.
 
 use super::{
-    Access, Alert, AlertingConfig, ChannelState, Event, Examination, Failure, FailureTotals, JobLimit,
-    LedgerBackup, LedgerRestore, LinkKey, MaintenanceMode, Message, Method, RetiredData, Secrets, Silence,
-    Subject,
+    Access, Alert, AlertingConfig, ChannelState, DeathEvidence, Event, Examination, Failure, FailureTotals,
+    JobLimit, LedgerBackup, LedgerRestore, LinkKey, MaintenanceMode, Message, Method, RetiredData, Secrets,
+    Silence, Subject,
     away::state::Away,
     command::{Promise, Reply},
     nodes::agent_process::AgentProcess,
@@ -150,7 +150,7 @@ const fn is_zero(level: &u16) -> bool {
 }
 
 /// For fields that builds of feature level 1 don't know: a ledger of that level is encoded without them.
-pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
@@ -393,7 +393,7 @@ pub struct DeathRecord {
     pub last_seen_at: WallTime,
     pub suspected_at: WallTime,
     pub declared_at: WallTime,
-    pub evidence: Vec<Text>,
+    pub evidence: DeathEvidence,
     /// The nodes that reported it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub observers: Vec<NodeId>,
@@ -401,14 +401,14 @@ pub struct DeathRecord {
 
 impl DeathRecord {
     /// A loss that is noticed and declared at the same moment.
-    pub(super) const fn now(now: WallTime, method: Method, epoch: LeaseEpoch, evidence: Vec<Text>) -> Self {
+    pub(super) fn now(now: WallTime, method: Method, epoch: LeaseEpoch, evidence: Vec<Text>) -> Self {
         Self {
             method,
             epoch,
             last_seen_at: now,
             suspected_at: now,
             declared_at: now,
-            evidence,
+            evidence: evidence.into(),
             observers: Vec::new(),
         }
     }

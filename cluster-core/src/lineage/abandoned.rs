@@ -22,13 +22,13 @@ pub fn at_first_start(ledger: &Ledger, specs: &[WorkloadSpec]) -> Option<Text> {
     if !may_exist(ledger) {
         return None;
     }
-    specs.iter().filter(|spec| spec.database.is_none()).find_map(|spec| {
+    specs.iter().filter(|spec| !spec.storage.has_servers()).find_map(|spec| {
         let is_new = ledger.workloads.get(&spec.name).is_none_or(|known| known.deleted);
         let searches = || {
             Volume::of_service(ledger, &spec.name)
                 .is_some_and(|volume| volume.copies.roles.volume.search().is_some())
         };
-        match &spec.volume {
+        match spec.storage.volume() {
             None if is_new || searches() => {
                 of_plain_workload(ledger, spec).or_else(|| on_excluded_host(ledger, spec))
             }
@@ -95,7 +95,7 @@ pub fn by_placement(ledger: &Ledger, spec: &WorkloadSpec) -> Option<Text> {
 #[must_use]
 pub fn by_nested_path(ledger: &Ledger, spec: &WorkloadSpec) -> Option<Text> {
     let is_new = ledger.workloads.get(&spec.name).is_none_or(|known| known.deleted);
-    let path = &spec.volume.as_ref().filter(|_| is_new && spec.compose().is_none())?.path;
+    let path = &spec.storage.volume().filter(|_| is_new && spec.compose().is_none())?.path;
     let is_below =
         |inner: &str, outer: &str| inner.strip_prefix(outer).is_some_and(|rest| rest.starts_with('/'));
     let question = Question::of_plain(ledger, spec);

@@ -4,7 +4,7 @@ use crate::{
     database::volume::Volume,
     ids::NodeId,
     ledger::{
-        Driver, FoundDirectory, FoundImage, Inventory, Ledger, Lineage, Node, NodeState, ProgramId, Role,
+        FoundDirectory, FoundImage, Inventory, Ledger, Lineage, Node, NodeState, ProgramId, Role,
         VOLUME_ABILITY, WorkloadSpec,
     },
     recovery::{placement::needs, places::fulfils},
@@ -117,7 +117,7 @@ impl<'l> Question<'l> {
     }
 
     fn about(ledger: &'l Ledger, service: &'l str, spec: &WorkloadSpec, search: Option<u64>) -> Self {
-        let unit = if let Driver::Systemd { unit } = &spec.driver { Some(unit) } else { None };
+        let unit = spec.driver.unit();
         let needed = needs(spec);
         let host = |(id, node): (&NodeId, &'l Node)| {
             let inventory = node.inventory.as_deref();

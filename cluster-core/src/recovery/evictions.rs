@@ -59,7 +59,7 @@ impl Round<'_, '_> {
         {
             return;
         }
-        let stays = workload.spec.data.is_some()
+        let stays = workload.spec.storage.has_snapshots()
             && self.view.ledger.may_use(Feature::NewestData)
             && planned_stops::stays(self.choices, workload, index);
         let next = planned_stops::next_node(self.choices, workload, index);

@@ -391,7 +391,7 @@ impl Play {
         }
         for (name, index, placement) in ending {
             if !self.hangs_at_stop.contains(name) && self.ending.insert(placement.generation) {
-                if self.ledger.workloads[name].spec.data.is_some() && !placement.stays {
+                if self.ledger.workloads[name].spec.storage.has_snapshots() && !placement.stays {
                     let (node, generation) = (placement.node, placement.generation);
                     reports.push((self.now + 30, Happens::Save(node, name.to_owned(), index, generation)));
                 }

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     ids::NodeId,
-    ledger::{Driver, Kind, Ledger, Mark, Node, Placement, Workload, WorkloadSpec},
+    ledger::{Kind, Ledger, Mark, Node, Placement, Workload, WorkloadSpec},
 };
 use core::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -111,7 +111,7 @@ impl NodeLoads {
 
     /// A workload on this node that keeps `spec` away. The rules of others never keep a workload from its data: they leave.
     pub(super) fn rival_on<'a>(&'a self, spec: &'a WorkloadSpec, node: NodeId) -> Option<&'a str> {
-        let has_data = spec.data_directory().is_some() || spec.database.is_some();
+        let has_data = spec.data_directory().is_some() || spec.storage.has_servers();
         let avoiding = self.avoided_by.get(&spec.name).filter(|_| !has_data).into_iter().flatten();
         spec.placement
             .apart
@@ -123,14 +123,16 @@ impl NodeLoads {
 
     /// Counts the data directory of an instance on this node.
     pub fn take_path(&mut self, workload: &Workload, index: u32, node: NodeId) {
-        let Some(data) = &workload.spec.data else { return };
+        let Some(data) = workload.spec.storage.snapshots() else { return };
         let (path, workload) = (data.path.clone(), workload.spec.name.clone());
         self.paths.entry(node).or_default().push(OwnPath { path, workload, index });
     }
 
     /// Whether another instance on the node has the same data directory, or one inside or around it.
     pub(super) fn is_path_taken(&self, workload: &Workload, index: u32, node: NodeId) -> bool {
-        let (Some(data), Some(paths)) = (&workload.spec.data, self.paths.get(&node)) else { return false };
+        let (Some(data), Some(paths)) = (workload.spec.storage.snapshots(), self.paths.get(&node)) else {
+            return false;
+        };
         let is_own = |own: &OwnPath| own.workload == workload.spec.name && own.index == index;
         paths.iter().any(|own| !is_own(own) && overlap(&own.path, &data.path))
     }
@@ -275,12 +277,12 @@ impl NodeLoads {
         if self.rival_on(spec, id).is_some() {
             return Some(Reason::Apart);
         }
-        if let Driver::Systemd { unit } = &spec.driver
+        if let Some(unit) = spec.driver.unit()
             && !node.profile.units.contains_key(unit)
         {
             return Some(Reason::Unexamined);
         }
-        if matches!(spec.driver, Driver::Systemd { .. }) && self.of_workload_on(&spec.name, id) > 0 {
+        if spec.driver.unit().is_some() && self.of_workload_on(&spec.name, id) > 0 {
             return Some(Reason::UnitTaken);
         }
         let taken = self.ports.get(&id);

@@ -22,7 +22,7 @@ use crate::{
     ids::NodeId,
     lease::LeaseKind,
     ledger::{
-        AgentState, DataPlace, Driver, InstanceState, Kind, Ledger, Node, NodeState, Placement, Preparation,
+        AgentState, DataPlace, InstanceState, Kind, Ledger, Node, NodeState, Placement, Preparation,
         Readiness, Role, Scheduling, Slot, Spread, Workload, WorkloadSpec,
     },
     text::{
@@ -218,8 +218,8 @@ pub fn choose(
     let is_uniform = pinned.is_none()
         && !ledger.maintenance.covers(workload)
         && place == DataPlace::Anywhere
-        && found.is_some_and(|w| w.spec.data.is_none() && w.spec.database.is_none())
-        && found.is_some_and(|w| !matches!(w.spec.driver, Driver::Systemd { .. }));
+        && found.is_some_and(|w| !w.spec.storage.has_snapshots() && !w.spec.storage.has_servers())
+        && found.is_some_and(|w| w.spec.driver.unit().is_none());
     if let Some(why) = loads.refused(workload).filter(|_| is_uniform) {
         return Err(why);
     }
@@ -319,9 +319,9 @@ fn describe(
         Reason::Busy => placement::BUSY.text(),
         Reason::OtherNode => placement::OTHER_NODE.text(),
         Reason::WithoutData => placement::WITHOUT_DATA.text(),
-        Reason::PathTaken if workload.spec.database.is_some() => placement::HAS_SERVER.text(),
+        Reason::PathTaken if workload.spec.storage.has_servers() => placement::HAS_SERVER.text(),
         Reason::PathTaken => {
-            let path = workload.spec.data.as_ref().map_or("", |data| &data.path);
+            let path = workload.spec.storage.snapshots().map_or("", |data| &data.path);
             placement::PATH_TAKEN.with(&[&path])
         }
         Reason::Require => placement::REQUIRE.with(&[&workload.spec.placement.require]),
@@ -390,7 +390,7 @@ fn rank_of_failure(slot: &Slot, moves: bool, id: NodeId) -> usize {
 /// stopped for a moment.
 fn is_away_from_home(workload: &Workload, slot: &Slot, id: NodeId) -> bool {
     let stopped = workload.spec.kind == Kind::Singleton && slot.last == InstanceState::Stopped;
-    let returns = slot.moving.is_none() && (workload.spec.data.is_some() || stopped);
+    let returns = slot.moving.is_none() && (workload.spec.storage.has_snapshots() || stopped);
     returns && slot.home.is_some_and(|home| home != id)
 }
 
@@ -413,28 +413,9 @@ pub const LEASE_ABILITY: &str = "leases";
 /// What a node must have to run the workload, as `NodeProfile::lacks` names it.
 #[must_use]
 pub fn needs(spec: &WorkloadSpec) -> Vec<String> {
-    let mut needs = Vec::new();
-    let resources = &spec.resources;
-    match &spec.driver {
-        Driver::Exec => {
-            let asked = [
-                ("cpu", resources.cpu_millis > 0),
-                ("memory", resources.memory_bytes > 0),
-                ("tasks", resources.tasks > 0),
-            ];
-            let asked = asked.into_iter().filter(|(_, is_asked)| *is_asked);
-            needs.extend(asked.map(|(what, _)| format!("limits:{what}")));
-            // The servers of a database take a lease when they become its primary.
-            let may_be_primary = spec.database.as_ref().is_some_and(|database| database.volume.is_none());
-            if spec.lease() != LeaseKind::None || may_be_primary {
-                needs.push(LEASE_ABILITY.to_owned());
-            }
-        }
-        Driver::Systemd { unit } => needs.extend(["systemd".to_owned(), format!("systemd:{unit}")]),
-        Driver::Docker(_) | Driver::Compose(_) => needs.push("docker".to_owned()),
-    }
-    needs.extend(spec.database.iter().flat_map(|database| database.needs()));
-    if spec.data.is_some() {
+    let mut needs = spec.driver.needs(spec);
+    needs.extend(spec.storage.servers().into_iter().flat_map(|database| database.needs()));
+    if spec.storage.has_snapshots() {
         needs.push("backup".to_owned());
     }
     needs

@@ -101,7 +101,7 @@ pub fn next_node(choices: &Choices<'_, '_>, workload: &Workload, index: u32) -> 
     let Some((slot, placement)) = slot.and_then(|slot| Some((slot, slot.placement.as_ref()?))) else {
         return Ready::Yes;
     };
-    let only_lists = !workload.spec.driver.uses_containers();
+    let only_lists = !workload.spec.driver.capabilities().uses_containers;
     if !workload.spec.needs_preparation() || (only_lists && host_stops(ledger, placement)) {
         return Ready::Yes;
     }
@@ -141,7 +141,7 @@ fn host_stops(ledger: &Ledger, placement: &Placement) -> bool {
 }
 
 fn keeps_data(ledger: &Ledger, workload: &Workload) -> bool {
-    ledger.has(Feature::NewestData) && workload.spec.data.is_some() && workload.spec.volume.is_none()
+    ledger.has(Feature::NewestData) && workload.spec.storage.moves_by_snapshots()
 }
 
 /// Whether the successor of this instance starts on the same node with the same data.
@@ -151,11 +151,11 @@ pub fn stays(choices: &Choices<'_, '_>, workload: &Workload, index: u32) -> bool
     let Some(placement) = workload.slots.get(&index).and_then(|slot| slot.placement.as_ref()) else {
         return false;
     };
-    let path = |data: &Option<DataSpec>| data.as_ref().map(|data| data.path.clone());
+    let path = |data: Option<&DataSpec>| data.map(|data| data.path.clone());
     let is_eligible =
         ledger.nodes.get(&placement.node).is_some_and(|node| !node.scheduling.is_drained() && !node.stops);
     let next = choices.next(workload, index);
-    path(&workload.spec_of(placement).data) == path(&workload.spec.data)
+    path(workload.spec_of(placement).storage.snapshots()) == path(workload.spec.storage.snapshots())
         && next.map_or(is_eligible, |node| node == placement.node)
 }
 

@@ -353,7 +353,8 @@ fn unplaced(ledger: &Ledger, workload: &Workload, index: u32, slot: &Slot) -> Ne
                 return unless_data_is_away(ledger, workload, slot, Need::Restore);
             }
             if let Some(reason) = slot.avoid.and_then(|from| why_not_moved(ledger, workload, slot, from)) {
-                let may_restore = workload.spec.data.is_some() && !slot.restored && slot.waits_for.is_none();
+                let may_restore =
+                    workload.spec.storage.has_snapshots() && !slot.restored && slot.waits_for.is_none();
                 return match may_restore && workload.spec.recovery.restore == Restore::AfterMigrate {
                     true => unless_data_is_away(ledger, workload, slot, Need::Restore),
                     false => Need::Abandon { failure: id, reason },

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     ids::NodeId,
-    ledger::{AgentState, Driver, Kind, Ledger, Slot, Workload, service_of_volume},
+    ledger::{AgentState, Kind, Ledger, Slot, Workload, service_of_volume},
 };
 
 /// The nodes that matter for the first start of an instance.
@@ -31,13 +31,11 @@ impl UnitNodes {
         let Some(workload) = workload.filter(|workload| may_choose(workload.spec.kind)) else {
             return Self::default();
         };
-        let Driver::Systemd { unit } = &workload.spec.driver else { return Self::default() };
+        let Some(unit) = workload.spec.driver.unit() else { return Self::default() };
         if slot.is_some_and(|slot| slot.home.is_some() || slot.placement.is_some() || slot.lost.is_some()) {
             return Self::default();
         }
-        let has_data = workload.spec.data.is_some()
-            && workload.spec.volume.is_none()
-            && workload.spec.kind == Kind::Singleton;
+        let has_data = workload.spec.storage.moves_by_snapshots() && workload.spec.kind == Kind::Singleton;
         let mut found = Self { has_data, ..Self::default() };
         let needs = needs(&workload.spec);
         for (id, node) in &ledger.nodes {

@@ -50,7 +50,7 @@ fn waits_for_host(
     let newest = slot.data.as_ref().filter(|newest| newest.node == node);
     let host = newest.map_or_else(|| ledger.node_name(node), |newest| newest.node_name.clone());
     let name = &workload.spec.name;
-    let has_data = workload.spec.data.is_some();
+    let has_data = workload.spec.storage.has_snapshots();
     let waits = if has_data {
         instances::WAITS_FOR_DATA_NODE.with(&[&host])
     } else {

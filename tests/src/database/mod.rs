@@ -19,7 +19,7 @@ pub use server::{Server, Surroundings};
 pub use status::{Reporting, Status};
 
 use crate::sim::genesis;
-use cluster_core::ledger::{DATABASE_PORT, DatabaseSpec, Kind, WorkloadSpec};
+use cluster_core::ledger::{DATABASE_PORT, DatabaseSpec, Kind, Storage, WorkloadSpec};
 
 /// The name of the workload.
 pub const NAME: &str = "db";
@@ -28,7 +28,7 @@ pub fn workload(servers: u32, strict: bool) -> WorkloadSpec {
     let database =
         DatabaseSpec { version: 15, strict, path: "/srv/db".to_owned(), ..DatabaseSpec::default() };
     let mut spec = genesis::workload(NAME, Kind::Replicas, servers);
-    spec.database = Some(Box::new(database));
+    spec.storage = Storage::Postgresql(Box::new(database));
     spec.exec.command.clear();
     spec.ports.insert(DATABASE_PORT.to_owned(), 5432);
     spec

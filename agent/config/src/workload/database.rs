@@ -8,7 +8,7 @@ use crate::{
 };
 use cluster_core::ledger::{
     ArchiveSpec, ClientTls, DATABASE_PORT, DATABASE_VERSIONS, DatabaseSpec, Kind, Lose, RecoverySpec,
-    SERVERS_MAX, Secret, SecretRef, WorkloadSpec,
+    SERVERS_MAX, Secret, SecretRef, Storage, WorkloadSpec,
 };
 use std::collections::BTreeMap;
 
@@ -139,7 +139,7 @@ pub(super) fn complete(spec: &mut WorkloadSpec, workload: &Section<'_>, mistakes
     if let Some(settings) = mistakes.or_default(table.section("settings")) {
         read_settings(&settings, "", &mut database, mistakes);
     }
-    spec.database = Some(Box::new(database));
+    spec.storage = Storage::Postgresql(Box::new(database));
 }
 
 fn archive(section: &Section<'_>, mistakes: &mut Mistakes) -> ArchiveSpec {

@@ -78,7 +78,7 @@ pub(crate) fn driver(workload: &Section<'_>, origin: &Path, mistakes: &mut Mista
         }),
         [(key, Kind::Systemd)] => mistakes.table(workload, key, &["unit"]).map(|section| {
             let unit = mistakes.or_default(unit(&section));
-            (Driver::Systemd { unit }, ExecSpec::default())
+            (Driver::of_unit(unit), ExecSpec::default())
         }),
         [(key, Kind::Docker)] => {
             mistakes.table(workload, key, &DOCKER_KEYS).map(|section| docker(&section, workload, mistakes))

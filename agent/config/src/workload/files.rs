@@ -144,7 +144,7 @@ pub(super) fn reload(
             mistakes.add(workload.bad("reload", "a job reads its files at each start; take it out"))
         }
         (true, true) => mistakes.add(section.bad("command", "there is a signal already; keep one of them")),
-        (false, false) if !matches!(driver, Driver::Systemd { .. }) && !is_misspelled() => {
+        (false, false) if !driver.capabilities().has_own_reload && !is_misspelled() => {
             mistakes.add(section.wrong("doesn't say how to reload; add signal = \"SIGHUP\", or a command"));
         }
         _ => {}

@@ -7,8 +7,8 @@ use cluster_core::ledger::{
     AddressSpec, ArchiveSpec, BackupSpec, CheckSpec, ClientTls, ComposeSource, ComposeSpec, ContainerOptions,
     CronSchedule, DataSpec, DatabaseOrigin, DatabaseSpec, DockerSpec, Driver, ExecSpec, FileSource, FileSpec,
     Hook, Hooks, KeepLonger, Kind, Lose, MetricsSpec, MoveAfter, PinnedImage, PlacementSpec, PortProtocol,
-    Probe, Pull, RecoverySpec, ReloadSpec, Resources, Restore, Secret, Spread, StopSignal, SyncMode, Ulimit,
-    UpdateSpec, VolumeSpec, WorkloadSpec,
+    Probe, Pull, RecoverySpec, ReloadSpec, Resources, Restore, Secret, Spread, StopSignal, Storage,
+    StorageParts, SyncMode, Ulimit, UpdateSpec, VolumeSpec, WorkloadSpec,
 };
 use holdfast_proto::v1::{self, CheckFailureAction, StepAction, file_spec, secret_source::Source};
 use std::collections::BTreeMap;
@@ -60,19 +60,14 @@ convert_struct! {
         checks = read_checks(message, |action| action != CheckFailureAction::Alert)?,
         alert_checks = read_checks(message, |action| action == CheckFailureAction::Alert)?,
         reload = message.reload.as_ref().map(ReloadSpec::from_wire).transpose()?.map(Box::new),
-        data = message.data.as_ref().filter(|data| data.backup.is_some() || data.copies.is_none()).map(read_snapshots).transpose()?,
-        volume = message.data.as_ref().map(read_volume).transpose()?.flatten().map(Box::new),
-        database = message.postgresql.as_ref().map(DatabaseSpec::from_wire).transpose()?.map(Box::new),
+        storage = read_storage(message)?,
     }
     write {
         data = write_data(spec),
         checks = write_checks(spec),
         reload = spec.reload.as_deref().map(ToWire::to_wire),
-        postgresql = spec.database.as_deref().filter(|_| !spec.is_volume()).map(ToWire::to_wire),
-        systemd = match &spec.driver {
-            Driver::Systemd { unit } => Some(v1::SystemdSpec { unit: unit.clone() }),
-            Driver::Exec | Driver::Docker(_) | Driver::Compose(_) => None,
-        },
+        postgresql = spec.storage.postgresql().map(ToWire::to_wire),
+        systemd = spec.driver.unit().map(|unit| v1::SystemdSpec { unit: unit.to_owned() }),
         compose = spec.compose().map(ToWire::to_wire),
         docker = if let Driver::Docker(docker) = &spec.driver { docker.to_wire() } else { None },
     }
@@ -173,11 +168,11 @@ fn read_volume(message: &v1::DataSpec) -> Result<Option<VolumeSpec>, InvalidValu
 /// The message has the snapshots and the copies together, as files do.
 fn write_data(spec: &WorkloadSpec) -> Option<v1::DataSpec> {
     let mut message = v1::DataSpec { path: spec.data_directory()?.to_owned(), ..v1::DataSpec::default() };
-    if let Some(data) = &spec.data {
+    if let Some(data) = spec.storage.snapshots() {
         message.backup = data.backup.to_wire();
         message.may_lose_ms = data.may_lose_ms;
     }
-    if let Some(volume) = &spec.volume {
+    if let Some(volume) = spec.storage.volume() {
         message.copies = Some(volume.copies);
         message.size_bytes = volume.size_bytes;
         message.sync_ms = Some(match volume.sync {
@@ -311,10 +306,20 @@ fn write_checks(spec: &WorkloadSpec) -> Vec<v1::CheckSpec> {
     spec.checks.iter().map(ToWire::to_wire).chain(spec.alert_checks.iter().map(alerting)).collect()
 }
 
+fn read_storage(message: &v1::WorkloadSpec) -> Result<Storage, InvalidValue> {
+    let with_snapshots = message.data.as_ref().filter(|data| data.backup.is_some() || data.copies.is_none());
+    let parts = StorageParts {
+        data: with_snapshots.map(read_snapshots).transpose()?,
+        volume: message.data.as_ref().map(read_volume).transpose()?.flatten().map(Box::new),
+        database: message.postgresql.as_ref().map(DatabaseSpec::from_wire).transpose()?.map(Box::new),
+    };
+    Ok(parts.into())
+}
+
 fn read_driver(message: &v1::WorkloadSpec) -> Result<Driver, InvalidValue> {
     match (&message.systemd, &message.docker, &message.compose) {
         (None, None, None) => Ok(Driver::Exec),
-        (Some(systemd), None, None) => Ok(Driver::Systemd { unit: systemd.unit.clone() }),
+        (Some(systemd), None, None) => Ok(Driver::of_unit(systemd.unit.clone())),
         (None, Some(docker), None) => DockerSpec::from_wire(docker).map(Driver::Docker),
         (None, None, Some(project)) => Ok(Driver::Compose(Box::new(ComposeSpec::from_wire(project)?))),
         _ => Err(InvalidValue::TwoDrivers),

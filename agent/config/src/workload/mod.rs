@@ -27,7 +27,7 @@ use super::{
 use address::addresses;
 use check::{check_url, checks};
 use cluster_core::{
-    ledger::{Driver, Kind, MetricsSpec, WorkloadSpec},
+    ledger::{Driver, Kind, MetricsSpec, StorageParts, WorkloadSpec},
     limits::{DRAIN_WAIT_MAX_MS, NAME_BYTES},
 };
 use driver::driver;
@@ -220,7 +220,7 @@ fn workload(name: &str, section: &Section<'_>, file: &Path, mistakes: &mut Mista
         compose::check(section, kind, mistakes);
     }
     let limits = resources(section, mistakes);
-    if matches!(driver, Driver::Systemd { .. }) && (limits.tasks, limits.open_files) != (0, 0) {
+    if driver.unit().is_some() && (limits.tasks, limits.open_files) != (0, 0) {
         let what = "the limits of a unit are in the unit: set TasksMax= and LimitNOFILE= there; cpu and memory only \
                     choose the node";
         mistakes.add(section.bad("resources", what));
@@ -264,13 +264,11 @@ fn workload(name: &str, section: &Section<'_>, file: &Path, mistakes: &mut Mista
         schedule: schedule(kind, section, mistakes),
         update: update(section, mistakes),
         hooks: hooks(section, mistakes),
-        data,
+        storage: StorageParts { data, database: None, volume: volume.map(Box::new) }.into(),
         metrics: metrics(section, mistakes),
         deadline_ms: mistakes.or_default(deadline(kind, section)),
         addresses: addresses(section, mistakes),
         drain_wait_ms: mistakes.or_default(time(section, "drain_wait", 0..=DRAIN_WAIT_MAX_MS)),
-        database: None,
-        volume: volume.map(Box::new),
     };
     volume::check(&spec, section, mistakes);
     spec

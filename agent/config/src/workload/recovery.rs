@@ -56,11 +56,11 @@ pub(crate) fn recovery(
     }
     if let Some(ms) = mistakes.or_default(time(&recovery, "stop_timeout", 0..=LONGEST_STOP_MS)) {
         spec.stop_timeout_ms = ms;
-        spec.stop_timeout_is_set = ms == STOP_TIMEOUT_MS && *driver != Driver::Exec;
+        spec.stop_timeout_is_set = ms == STOP_TIMEOUT_MS && !driver.capabilities().runs_host_command;
     }
     spec.stop_signal = mistakes.or_default(signal(&recovery, "stop_signal"));
     spec.stop_all = mistakes.or_default(recovery.boolean("stop_all"));
-    if spec.stop_all == Some(true) && driver.uses_containers() {
+    if spec.stop_all == Some(true) && driver.capabilities().uses_containers {
         let what = "an engine signals only the main process of a container; take it out";
         mistakes.add(recovery.bad("stop_all", what));
     }

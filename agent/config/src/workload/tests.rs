@@ -233,7 +233,7 @@ fn the_keys_for_services_are_read_and_survive_the_message() {
     assert_eq!(spec.placement.spread, Spread::Zone);
     assert_eq!((spec.recovery.migrate, spec.recovery.restore), (true, Restore::AfterMigrate));
     assert_eq!(spec.hooks.post_stop.as_ref().map(|hook| hook.timeout_ms), Some(30_000));
-    assert_eq!(spec.data.as_ref().map(|data| data.path.as_str()), Some("/srv/shop"));
+    assert_eq!(spec.storage.snapshots().map(|data| data.path.as_str()), Some("/srv/shop"));
     assert_eq!(from_wire(&to_wire(&spec)), Ok(spec));
 
     let job = one(
@@ -242,7 +242,7 @@ fn the_keys_for_services_are_read_and_survive_the_message() {
     assert!(job.schedule.as_ref().is_some_and(|schedule| schedule.run_missed));
     assert_eq!(from_wire(&to_wire(&job)), Ok(job));
     let unit = one("systemd.unit = \"postgresql@15-main\"");
-    assert_eq!(unit.driver, Driver::Systemd { unit: "postgresql@15-main.service".to_owned() });
+    assert_eq!(unit.driver, Driver::of_unit("postgresql@15-main.service".to_owned()));
     assert_eq!(from_wire(&to_wire(&unit)), Ok(unit));
 }
 
@@ -255,7 +255,7 @@ fn the_keys_that_limit_the_loss_of_data_are_read_and_survive_the_message() {
         )
     };
     let spec = one(&with("{ last = 12, hourly = 24, daily = 7, weekly = 5 }", "90s"));
-    let data = spec.data.as_ref().expect("it has data");
+    let data = spec.storage.snapshots().expect("it has data");
     let longer = data.backup.keep_longer;
     assert_eq!((data.backup.keep, longer.hourly, longer.daily, longer.weekly), (12, 24, 7, 5));
     assert_eq!(data.may_lose_ms, Some(1_200_000));
@@ -263,7 +263,7 @@ fn the_keys_that_limit_the_loss_of_data_are_read_and_survive_the_message() {
     assert_eq!(from_wire(&to_wire(&spec)), Ok(spec));
     let confirmed = one(&with("3", "confirmed"));
     assert_eq!(confirmed.recovery.move_after, MoveAfter::ConfirmedOff);
-    assert_eq!(confirmed.data.as_ref().map(|data| data.backup.keep), Some(3));
+    assert_eq!(confirmed.storage.snapshots().map(|data| data.backup.keep), Some(3));
     assert_eq!(from_wire(&to_wire(&confirmed)), Ok(confirmed));
     let wrong = error_text(&with("{ last = 12, monthly = 2 }", "5m"));
     assert!(wrong.contains("monthly"), "{wrong}");
@@ -380,7 +380,7 @@ fn the_examples_of_volumes_are_valid() {
         include_str!("../../../../deploy/examples/redis.toml"),
     ] {
         let [spec]: [WorkloadSpec; 1] = read("w.toml", text).unwrap().try_into().unwrap();
-        assert_eq!(spec.volume.unwrap().copies, 3);
+        assert_eq!(spec.storage.volume().unwrap().copies, 3);
     }
 }
 
@@ -403,7 +403,7 @@ fn the_keys_of_a_volume_are_read_and_survive_the_message() {
         ("copies = 3, port = 7500", VolumeSpec { port: 7_500, ..usual() }),
     ] {
         let spec = one(&with_data(keys));
-        assert_eq!((spec.volume.as_deref(), &spec.data), (Some(&expected), &None), "{keys}");
+        assert_eq!((spec.storage.volume(), spec.storage.snapshots()), (Some(&expected), None), "{keys}");
         assert_eq!(from_wire(&to_wire(&spec)), Ok(spec), "{keys}");
     }
 }
@@ -412,7 +412,7 @@ fn the_keys_of_a_volume_are_read_and_survive_the_message() {
 fn a_volume_with_a_backup_keeps_the_short_lease() {
     let backup = "backup = { every = '10m', to = '/mnt/backup' }";
     let spec = one(&with_data(&format!("copies = 3, {backup}")));
-    assert_eq!(spec.data, one(&with_data(backup)).data);
+    assert_eq!(spec.storage.snapshots(), one(&with_data(backup)).storage.snapshots());
     assert_eq!(spec.lease(), one(EXEC).lease());
     assert_eq!(from_wire(&to_wire(&spec)), Ok(spec));
 }

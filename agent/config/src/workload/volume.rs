@@ -41,7 +41,7 @@ pub(super) fn volume(data: &Section<'_>, path: Option<&str>, mistakes: &mut Mist
 
 /// Checks the settings of the workload that don't go with `copies`.
 pub(super) fn check(spec: &WorkloadSpec, workload: &Section<'_>, mistakes: &mut Mistakes) {
-    if spec.volume.is_none() {
+    if !spec.storage.has_volume() {
         return;
     }
     if spec.kind != Kind::Singleton {

@@ -7,7 +7,7 @@ mod tickle;
 use cluster_core::{
     address::connections::{Connections, Effect, Event, Origin, Tracker},
     ids::NodeId,
-    ledger::{Driver, Ledger, Mark},
+    ledger::{Ledger, Mark},
 };
 use holdfast_common::{clock, interfaces};
 use holdfast_node::LocalNode;
@@ -49,8 +49,7 @@ fn addresses(ledger: &Ledger, me: NodeId) -> BTreeMap<IpAddr, Address> {
     let mut all = BTreeMap::new();
     for (_, workload) in ledger.workloads.marked(Mark::Addressed) {
         let may_come = workload.placed().any(|placement| placement.node == me);
-        let is_published = workload.spec.compose().is_some()
-            || matches!(&workload.spec.driver, Driver::Docker(docker) if docker.network.as_deref() != Some("host"));
+        let is_published = workload.spec.driver.has_own_network();
         for address in &workload.spec.addresses {
             let holders = workload.address_holders(address.ip);
             let owner = holders.first().copied().filter(|_| holders.len() == 1);

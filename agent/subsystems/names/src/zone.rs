@@ -140,7 +140,7 @@ impl<'a> Lookup<'a> {
     /// Returns whether this is the name of a database's standbys.
     fn add_readers(&mut self, name: &str) -> bool {
         let workload = name.strip_suffix("-ro").and_then(|name| self.directory.ledger.workloads.get(name));
-        let Some(workload) = workload.filter(|workload| workload.spec.database.is_some()) else {
+        let Some(workload) = workload.filter(|workload| workload.spec.storage.has_servers()) else {
             return false;
         };
         if self.asks_for_addresses() {

@@ -64,8 +64,7 @@ async fn probe(context: &ProbeContext) -> Finding {
 /// Whether a process of the host is given a name in the domain. Containers don't need the host's resolver.
 fn uses(spec: &cluster_core::ledger::WorkloadSpec, domain: &str) -> bool {
     let mut texts = spec.exec.command.iter().chain(spec.exec.env.values());
-    spec.driver == cluster_core::ledger::Driver::Exec
-        && texts.any(|text| text.contains(&format!(".{domain}")))
+    spec.driver.capabilities().runs_host_command && texts.any(|text| text.contains(&format!(".{domain}")))
 }
 
 /// The addresses that programs of this host get for a name.

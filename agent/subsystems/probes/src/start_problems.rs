@@ -4,7 +4,7 @@
 use crate::thread;
 use cluster_core::{
     database::duty::Orders,
-    ledger::{AddressProblem, DATABASE_PORT, Driver, FileSpec, Probe, Secret, WorkloadSpec},
+    ledger::{AddressProblem, DATABASE_PORT, FileSpec, Probe, Secret, WorkloadSpec},
     text::catalogue::{compose, secrets},
 };
 use holdfast_command_check::{explain_missing, file::interpreter};
@@ -56,7 +56,7 @@ pub async fn find(specs: Vec<WorkloadSpec>, node: String) -> Result<Vec<Problem>
 /// A problem can make `apply` refuse a database, and a script may have set its secrets only a moment ago.
 async fn await_secrets_of_databases(specs: &[WorkloadSpec]) {
     let is_ready = |spec: &WorkloadSpec| {
-        spec.database.is_none()
+        !spec.storage.has_servers()
             || spec.secret_names().all(|name| Path::new(&secret_directory::file_of(name)).exists())
     };
     let began = Instant::now();
@@ -90,7 +90,7 @@ pub async fn obstacles(specs: Vec<WorkloadSpec>) -> Result<Vec<Problem>, String>
 }
 
 fn problems_of_volume(spec: &WorkloadSpec, node: &str) -> Vec<Problem> {
-    let Some(volume) = &spec.volume else { return Vec::new() };
+    let Some(volume) = spec.storage.volume() else { return Vec::new() };
     let errors = [
         ("data.copies", holdfast_volume::available().err()),
         ("data.path", holdfast_volume::check_directory(Path::new(&volume.path)).err()),
@@ -108,13 +108,13 @@ fn problems_of_volume(spec: &WorkloadSpec, node: &str) -> Vec<Problem> {
 }
 
 fn problems_of_database(spec: &WorkloadSpec, node: &str) -> Vec<Problem> {
-    let (Some(database), Some(port)) = (&spec.database, spec.ports.get(DATABASE_PORT)) else {
+    let (Some(database), Some(port)) = (spec.storage.servers(), spec.ports.get(DATABASE_PORT)) else {
         return Vec::new();
     };
     let settings =
         Settings { mount_record: None, ..Settings::of(&spec.name, database, *port, Path::new("/")) };
     let takes_over = database.from.as_deref() == Some(node);
-    let orders = Orders { takes_over, ..Orders::preview((**database).clone(), spec.replicas) };
+    let orders = Orders { takes_over, ..Orders::preview(database.clone(), spec.replicas) };
     let findings = postgresql::examine(&settings, &orders);
     let problem =
         |text, certain| Problem { workload: spec.name.clone(), text: format!("postgresql: {text}"), certain };
@@ -124,7 +124,7 @@ fn problems_of_database(spec: &WorkloadSpec, node: &str) -> Vec<Problem> {
 
 fn problems_of(spec: &WorkloadSpec) -> Vec<Problem> {
     let mut search = Search::of_start(spec);
-    let users = spec.database.iter().flat_map(|database| &database.users);
+    let users = spec.storage.servers().into_iter().flat_map(|database| &database.users);
     users.for_each(|(name, secret)| {
         search.check_text_secret(&format!("postgresql.users.{name}.password"), secret)
     });
@@ -139,7 +139,7 @@ fn problems_of(spec: &WorkloadSpec) -> Vec<Problem> {
             search.check_program(&format!("hooks.{name}.command"), &hook.command, false);
         }
     }
-    for check in spec.checks.iter().filter(|_| spec.driver == Driver::Exec) {
+    for check in spec.checks.iter().filter(|_| spec.driver.capabilities().runs_host_command) {
         if let Probe::Exec(command) = &check.probe {
             search.check_program("check.exec", command, false);
         }
@@ -175,20 +175,21 @@ impl<'s> Search<'s> {
     fn of_start(spec: &'s WorkloadSpec) -> Self {
         let mut search = Self { spec, user: None, dir: Path::new("/"), found: Vec::new() };
         // The user, the directory and the program of a container or a unit are in the image or the unit.
-        if spec.driver == Driver::Exec {
+        if spec.driver.capabilities().runs_host_command {
             search.check_identity();
             search.check_working_dir();
-            if spec.database.is_none() {
+            if !spec.storage.has_servers() {
                 search.check_program("exec.command", &spec.exec.command, true);
             }
         }
-        let section = if spec.driver == Driver::Exec { "exec" } else { "docker" };
+        let section = spec.driver.capabilities().section;
         spec.exec
             .secrets
             .iter()
             .for_each(|(name, secret)| search.check_text_secret(&format!("{section}.env.{name}"), secret));
         spec.files.iter().for_each(|(path, file)| search.check_file(path, file));
-        if let Some(reload) = spec.reload.as_ref().filter(|_| !matches!(spec.driver, Driver::Docker(_))) {
+        if let Some(reload) = spec.reload.as_ref().filter(|_| !spec.driver.capabilities().checks_files_inside)
+        {
             search.check_program("reload.check", &reload.check, !spec.files.is_empty());
         }
         if let Some(error) = spec.compose().and_then(|_| Program::find().err()) {
@@ -383,7 +384,7 @@ impl<'s> Search<'s> {
     /// The guard reads it before any hook runs.
     fn check_secret(&mut self, key: &str, secret: &Secret) {
         let is_in_data = |path: &str| {
-            self.spec.volume.as_ref().is_some_and(|volume| Path::new(path).starts_with(&volume.path))
+            self.spec.storage.volume().is_some_and(|volume| Path::new(path).starts_with(&volume.path))
         };
         let fault = match secret {
             Secret::Cluster(name) => {

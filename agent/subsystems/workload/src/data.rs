@@ -4,7 +4,7 @@ use cluster_core::{
     database::{Database, volume::Volume},
     ids::{Generation, NodeId},
     ledger::{
-        BackupSpec, BackupStatus, DATABASE_PORT, Driver, Feature, Hook, Ledger, NodeState, Slot, Workload,
+        BackupSpec, BackupStatus, DATABASE_PORT, Feature, Hook, Ledger, NodeState, Slot, Workload,
         WorkloadSpec,
     },
 };
@@ -42,7 +42,7 @@ pub fn settings(
     generation: Generation,
     here: Here<'_>,
 ) -> Option<Settings> {
-    let data = spec.data.as_ref()?;
+    let data = spec.storage.snapshots()?;
     let backup = &data.backup;
     let slot = workload.slots.get(&index);
     Some(Settings {
@@ -53,11 +53,11 @@ pub fn settings(
         after: backup.after.clone(),
         user: spec.exec.user.clone(),
         // Those of a container are inside of it.
-        group: spec.exec.group.clone().filter(|_| spec.driver == Driver::Exec),
-        working_dir: spec.exec.working_dir.clone().filter(|_| spec.driver == Driver::Exec),
-        numeric_owners: spec.driver.uses_containers(),
+        group: spec.exec.group.clone().filter(|_| spec.driver.capabilities().runs_host_command),
+        working_dir: spec.exec.working_dir.clone().filter(|_| spec.driver.capabilities().runs_host_command),
+        numeric_owners: spec.driver.capabilities().uses_containers,
         env: spec.exec.env.clone(),
-        is_volume: spec.volume.is_some(),
+        is_volume: spec.storage.has_volume(),
         is_unproven: Volume::of_service(ledger, &spec.name)
             .is_some_and(|volume| volume.copies.roles.is_unproven),
 

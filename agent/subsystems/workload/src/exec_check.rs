@@ -8,7 +8,7 @@
 use crate::health_checks::Process;
 use cluster_core::{
     instance::Exit,
-    ledger::{Driver, Secret},
+    ledger::Secret,
     text::catalogue::{checks, general, records},
 };
 use holdfast_common::{
@@ -61,18 +61,6 @@ pub enum Runner {
     Engine,
     /// A Compose project has no single place inside, so its commands run on the host.
     Project,
-}
-
-impl Runner {
-    #[must_use]
-    pub const fn of(driver: &Driver) -> Self {
-        match driver {
-            Driver::Exec => Self::Guard,
-            Driver::Systemd { .. } => Self::Systemd,
-            Driver::Docker(_) => Self::Engine,
-            Driver::Compose(_) => Self::Project,
-        }
-    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use crate::{
 use cluster_core::{
     database::volume::Volume,
     ids::Generation,
-    ledger::{Body, Driver, Ledger, Mark, Readiness, WorkloadSpec},
+    ledger::{Body, Ledger, Mark, Readiness, WorkloadSpec},
     text::{Text, ToText},
     time::WallTime,
 };
@@ -105,7 +105,7 @@ async fn prepare(
         download(&exe, &settings).await?;
     }
     let Some(settings) = settings else { return Ok(()) };
-    if spec.driver == Driver::Exec {
+    if spec.driver.capabilities().runs_host_command {
         check_user(settings.clone()).await?;
     }
     let found = backups::list(&exe, &settings, &drivers::store_variables(&spec)).await?;

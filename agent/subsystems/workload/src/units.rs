@@ -4,7 +4,7 @@
 use cluster_core::{
     database::volume::Volume,
     ids::NodeId,
-    ledger::{Driver, Kind, Ledger, Workload, WorkloadSpec},
+    ledger::{Kind, Ledger, Storage, Workload, WorkloadSpec},
 };
 use holdfast_systemd::SystemdError;
 use std::{
@@ -40,7 +40,7 @@ impl Named {
     /// `me` is `None` until this node is in the ledger.
     pub fn update(&mut self, now: Instant, ledger: &Ledger, me: Option<NodeId>) -> BTreeMap<String, Place> {
         let units = ledger.workloads.values().flat_map(|workload| {
-            placed_units(workload).chain(unit_of(&workload.spec)).map(move |unit| (unit, workload))
+            placed_units(workload).chain(workload.spec.driver.unit()).map(move |unit| (unit, workload))
         });
         let units: BTreeMap<&str, &Workload> = units.collect();
         self.0.retain(|unit, _| units.contains_key(unit.as_str()));
@@ -57,33 +57,24 @@ impl Named {
     }
 }
 
-/// The unit that the specification names, if systemd runs the workload.
-#[must_use]
-pub fn unit_of(spec: &WorkloadSpec) -> Option<&str> {
-    match &spec.driver {
-        Driver::Systemd { unit } => Some(unit),
-        Driver::Exec | Driver::Docker(_) | Driver::Compose(_) => None,
-    }
-}
-
 /// The units of the workload's instances. An instance runs on by its earlier version until it is replaced.
 pub fn placed_units(workload: &Workload) -> impl Iterator<Item = &str> {
     let placed = workload.slots.values().filter_map(|slot| slot.placement.as_ref());
-    placed.filter_map(|placement| unit_of(workload.spec_of(placement)))
+    placed.filter_map(|placement| workload.spec_of(placement).driver.unit())
 }
 
 fn place(workload: &Workload, unit: &str, me: Option<NodeId>, is_new: bool) -> Place {
     let placements = workload.slots.values().filter_map(|slot| slot.placement.as_ref());
     let mut here = placements.filter(|placement| Some(placement.node) == me).map(|p| workload.spec_of(p));
-    if let Some(spec) = here.find(|spec| unit_of(spec) == Some(unit)) {
+    if let Some(spec) = here.find(|spec| spec.driver.unit() == Some(unit)) {
         return if may_adopt(spec) { Place::Adopted } else { Place::Decided };
     }
     // A change may name a unit that already runs without Holdfast.
     let before = workload.update.filter(|_| workload.good_version != 0);
     let before = before.map_or(&workload.spec, |_| workload.spec_at(workload.good_version));
     let has_run = workload.slots.values().any(|slot| match &slot.placement {
-        Some(placement) => unit_of(workload.spec_of(placement)) == Some(unit),
-        None => slot.home.is_some() && unit_of(before) == Some(unit),
+        Some(placement) => workload.spec_of(placement).driver.unit() == Some(unit),
+        None => slot.home.is_some() && before.driver.unit() == Some(unit),
     });
     // Another instance of it may still be placed here.
     let runs_on_several = matches!(workload.spec.kind, Kind::Replicas | Kind::Daemon);
@@ -94,7 +85,7 @@ fn place(workload: &Workload, unit: &str, me: Option<NodeId>, is_new: bool) -> P
 /// a stopped service.
 #[must_use]
 pub const fn may_adopt(spec: &WorkloadSpec) -> bool {
-    spec.data.is_none() && spec.volume.is_none() && spec.hooks.pre_start.is_none()
+    matches!(spec.storage, Storage::None) && spec.hooks.pre_start.is_none()
 }
 
 /// A unit that is installed here.
@@ -214,15 +205,23 @@ pub async fn release_others(named: &BTreeMap<String, Place>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cluster_core::ledger::{Body, Hook};
+    use cluster_core::ledger::{Body, Driver, Hook, VolumeSpec};
     use holdfast_node::testing::TestCluster;
+
+    #[test]
+    fn a_unit_that_runs_without_its_volume_is_not_adopted() {
+        let mut spec = WorkloadSpec::new("db", Kind::Singleton, &[]);
+        assert!(may_adopt(&spec));
+        spec.storage = Storage::of_volume(VolumeSpec::new("/srv/db", 2));
+        assert!(!may_adopt(&spec));
+    }
 
     #[test]
     fn a_unit_that_runs_is_stopped_once_its_workload_runs_elsewhere() {
         use Place::{Adopted, Decided, Undecided};
         let mut stage = TestCluster::founded();
         let spec = |name: &str, kind| WorkloadSpec {
-            driver: Driver::Systemd { unit: format!("{name}.service") },
+            driver: Driver::of_unit(format!("{name}.service")),
             ..WorkloadSpec::new(name, kind, &[])
         };
         let mut hooked = spec("hooked", Kind::Singleton);
@@ -246,7 +245,7 @@ mod tests {
     fn a_change_to_a_unit_that_runs_already_stops_it_only_once_an_instance_has_it() {
         let mut stage = TestCluster::founded();
         let apply = |stage: &mut TestCluster, unit: &str| {
-            let driver = Driver::Systemd { unit: unit.to_owned() };
+            let driver = Driver::of_unit(unit.to_owned());
             let spec = WorkloadSpec { driver, ..WorkloadSpec::new("proxy", Kind::Singleton, &[]) };
             stage.play(Body::WorkloadsApplied { specs: vec![spec], if_version: None });
         };

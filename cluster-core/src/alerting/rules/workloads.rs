@@ -182,7 +182,7 @@ impl<'a> Evaluation<'a> {
     /// Data of running instances without a new snapshot for too long.
     pub(super) fn backups(&mut self) {
         for (name, workload) in self.view.ledger.workloads.marked(Mark::Data) {
-            let Some(data) = &workload.spec.data else { continue };
+            let Some(data) = workload.spec.storage.snapshots() else { continue };
             let most = BACKUPS_MISSED * Duration::from_millis(data.backup.every_ms);
             for (index, slot) in &workload.slots {
                 let runs = |p: &&Placement| p.evicted.is_none() && p.state == InstanceState::Running;

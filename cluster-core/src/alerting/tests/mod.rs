@@ -279,7 +279,7 @@ fn a_node_that_does_not_say_whether_a_unit_runs_there_causes_an_alert_in_the_end
         play.ledger.nodes.get_mut(&NodeId(node)).unwrap().profile.units.insert(unit(), false);
     };
     examined(&mut play, 1);
-    play.apply(vec![WorkloadSpec { driver: Driver::Systemd { unit: unit() }, ..singleton("db") }]);
+    play.apply(vec![WorkloadSpec { driver: Driver::of_unit(unit()), ..singleton("db") }]);
     play.run(55_000);
     assert_eq!(play.count("alert"), 0);
     play.run(10_000);

@@ -37,7 +37,7 @@ impl Impact {
             let Subject::Workload(name, index) = &lost.subject else { continue };
             let Some(workload) = ledger.workloads.get(name) else { continue };
             match workload.slots.get(index) {
-                _ if workload.spec.database.is_some() => {}
+                _ if workload.spec.storage.has_servers() => {}
                 Some(slot) if !lost.has_ended() && !serves(workload, slot) => {
                     impact.add_missing(ledger, workload, *index, slot);
                 }
@@ -54,7 +54,7 @@ impl Impact {
     /// Adds the node's instances that have no failure yet, or still have an earlier one.
     fn add_unrecorded(&mut self, ledger: &Ledger, node: NodeId, id: FailureId) {
         let unsettled = ledger.workloads.marked(Mark::Unsettled);
-        for (_, workload) in unsettled.filter(|(_, workload)| workload.spec.database.is_none()) {
+        for (_, workload) in unsettled.filter(|(_, workload)| !workload.spec.storage.has_servers()) {
             for (index, slot) in &workload.slots {
                 let failure = slot.failure.and_then(|id| ledger.failures.get(&id));
                 let is_recorded = failure.is_some_and(|failure| failure.caused_by == Some(id));
@@ -78,7 +78,7 @@ impl Impact {
 
         if !workload.spec.is_service() {
             self.degraded.insert(name.clone(), alerts::JOB_INTERRUPTED.with(&[name]));
-        } else if workload.spec.data.is_some() {
+        } else if workload.spec.storage.has_snapshots() {
             // No other instance has this one's data.
             let text = outage(ledger, &instance, workload, slot);
             self.down.insert(instance, text);

@@ -55,7 +55,7 @@ fn of_workload(ledger: &Ledger, name: &str) -> Option<Text> {
     let workload = ledger.workloads.get(name).filter(|workload| should_serve(workload))?;
     Some(if is_down(ledger, workload) {
         alerts::SERVICE_DOWN.with(&[&name])
-    } else if workload.spec.database.is_some() {
+    } else if workload.spec.storage.has_servers() {
         alerts::ACCEPTS_WRITES.with(&[&name])
     } else {
         service_state(workload)

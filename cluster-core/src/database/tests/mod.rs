@@ -11,7 +11,8 @@ use crate::{
     availability::{By, availability},
     ids::{CopyId, InstanceId},
     ledger::{
-        BackupSpec, Body, DATABASE_PORT, DataMark, Exit, Lose, Report, RoleChange, Standby, WorkloadSpec,
+        BackupSpec, Body, DATABASE_PORT, DataMark, Exit, Lose, Report, RoleChange, Standby, Storage,
+        WorkloadSpec,
         tests::{Script, id, node_up, replicas},
     },
     recovery::{Heard, LiveView},
@@ -26,7 +27,7 @@ const SYSTEM: u64 = 77;
 fn spec(change: impl FnOnce(&mut DatabaseSpec)) -> WorkloadSpec {
     let mut database = DatabaseSpec { version: 15, path: "/srv/db".to_owned(), ..DatabaseSpec::default() };
     change(&mut database);
-    let mut spec = WorkloadSpec { database: Some(Box::new(database)), ..replicas("db", 3) };
+    let mut spec = WorkloadSpec { storage: Storage::Postgresql(Box::new(database)), ..replicas("db", 3) };
     spec.exec.command.clear();
     spec.ports.insert(DATABASE_PORT.to_owned(), 5432);
     spec

@@ -3,7 +3,7 @@
 use super::Volume;
 use crate::{
     ids::NodeId,
-    ledger::{Driver, Revocation, VOLUME_PORT},
+    ledger::{Revocation, VOLUME_PORT},
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -66,7 +66,7 @@ impl Volume<'_> {
         let integrity = &self.copies.roles.volume.integrity;
         VolumeOrders {
             task: match service {
-                Some(service) if service.volume.is_some() => Task::Serve,
+                Some(service) if service.storage.has_volume() => Task::Serve,
                 Some(_) => Task::GiveBack,
                 None => Task::Retire,
             },
@@ -74,9 +74,9 @@ impl Volume<'_> {
             adopts: self.copies.roles.adopts,
             service_is_stopped: self.service_is_stopped_on(me),
             user: service
-                .filter(|service| service.driver == Driver::Exec)
+                .filter(|service| service.driver.capabilities().runs_host_command)
                 .and_then(|service| service.exec.user.clone()),
-            has_numeric_owners: service.is_some_and(|service| service.driver.uses_containers()),
+            has_numeric_owners: service.is_some_and(|service| service.driver.capabilities().uses_containers),
             peers: others.filter_map(|node| Some((node, self.address_of(node)?))).collect(),
             allocate_bytes: self.wanted_bytes(),
             usable_bytes: self.usable_bytes(),
@@ -84,10 +84,7 @@ impl Volume<'_> {
             grows_on_request: self.grows_on_request(),
             verifies_slowly: integrity.is_routine,
             keeps_image: !integrity.damaged.is_empty() || integrity.undecided_blocks > 0,
-            unit: service.and_then(|service| match &service.driver {
-                Driver::Systemd { unit } => Some(unit.clone()),
-                Driver::Exec | Driver::Docker(_) | Driver::Compose(_) => None,
-            }),
+            unit: service.and_then(|service| service.driver.unit()).map(str::to_owned),
         }
     }
 
@@ -107,12 +104,9 @@ impl Volume<'_> {
                 && revocation.safe_at.is_none()
                 && revocation.held.iter().any(|held| held.workload == self.service_name)
         };
-        let unit_is_stopped = match &service.spec.driver {
-            Driver::Systemd { unit } => {
-                ledger.nodes.get(&node).is_some_and(|node| node.profile.units.get(unit) == Some(&false))
-            }
-            Driver::Exec | Driver::Docker(_) | Driver::Compose(_) => true,
-        };
+        let unit_is_stopped = service.spec.driver.unit().is_none_or(|unit| {
+            ledger.nodes.get(&node).is_some_and(|node| node.profile.units.get(unit) == Some(&false))
+        });
         // An adoption that was overtaken by a move of the service must not finish.
         let has_data_here = self.is_adopted() || super::last_node_of(service).is_none_or(|last| last == node);
         slot.placement.is_none()

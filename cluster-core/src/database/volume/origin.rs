@@ -7,7 +7,7 @@ use super::{Volume, last_node_of};
 use crate::{
     database::{Database, succession::Held},
     ids::NodeId,
-    ledger::{DataSource, DirectorySummary, Driver, FirstStart, ImageRank, RoleChange},
+    ledger::{DataSource, DirectorySummary, FirstStart, ImageRank, RoleChange},
     lineage::{Decision, Question},
 };
 
@@ -154,7 +154,7 @@ impl Volume<'_> {
 
     /// The nodes on which the service's unit runs without Holdfast.
     pub(crate) fn nodes_with_running_unit(&self) -> Vec<NodeId> {
-        let Some(Driver::Systemd { unit }) = self.service().map(|service| &service.spec.driver) else {
+        let Some(unit) = self.service().and_then(|service| service.spec.driver.unit()) else {
             return Vec::new();
         };
         let nodes = self.copies.ledger.nodes.iter();

@@ -18,7 +18,7 @@ impl Volume<'_> {
         let ledger = self.copies.ledger;
         let Some((service, node)) = self.service().zip(ledger.nodes.get(&id)) else { return false };
         ledger.has(Feature::ReplacedCopies)
-            && service.spec.volume.is_some()
+            && service.spec.storage.has_volume()
             && !fulfils(&service.spec.placement.require, node)
     }
 
@@ -83,7 +83,7 @@ impl Volume<'_> {
 
     /// False during an adoption or a give-back.
     fn is_served(&self) -> bool {
-        self.is_adopted() && self.service().is_some_and(|service| service.spec.volume.is_some())
+        self.is_adopted() && self.service().is_some_and(|service| service.spec.storage.has_volume())
     }
 
     pub(crate) fn may_add_copy(&self) -> bool {

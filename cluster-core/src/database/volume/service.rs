@@ -30,7 +30,7 @@ impl Volume<'_> {
         if let Some(placement) = self.service_slot().and_then(|slot| slot.placement.as_ref()) {
             return DataPlace::Only(placement.node);
         }
-        let wants_volume = self.service().is_some_and(|service| service.spec.volume.is_some());
+        let wants_volume = self.service().is_some_and(|service| service.spec.storage.has_volume());
         let needed = if wants_volume { MountState::Mounted } else { MountState::GivenBack };
         let is_ready = self.report_of_primary().is_some_and(|report| report.mount == needed)
             && self.copies.roles.switch.is_none()
@@ -59,7 +59,7 @@ impl Volume<'_> {
 
     #[must_use]
     pub fn demand(&self, service: &Workload, placement: &Placement) -> Demand {
-        let uses_volume = service.spec_of(placement).volume.is_some();
+        let uses_volume = service.spec_of(placement).storage.has_volume();
         if uses_volume && !self.stays_mounted_for(placement) {
             return Demand::Stop(volumes::VOLUME_MOVES.text());
         }
@@ -67,7 +67,7 @@ impl Volume<'_> {
         if !uses_volume && node.is_some_and(|node| node.stops) {
             return Demand::Nothing;
         }
-        if uses_volume != service.spec.volume.is_some() {
+        if uses_volume != service.spec.storage.has_volume() {
             let is_copied = self.report_of(placement.node).is_some_and(|report| report.is_copied);
             return if is_copied
                 && !self.copies.is_in_maintenance()
@@ -113,7 +113,7 @@ impl Volume<'_> {
             slot.last == InstanceState::Failed && slot.avoid == Some(from) && service.spec.recovery.migrate;
         let is_stuck =
             slot.placement.is_none() && service.desired() > 0 && (gave_up || self.copies.is_impaired(from));
-        let is_given_back_elsewhere = service.spec.volume.is_none() && self.is_unfit_for_service(from);
+        let is_given_back_elsewhere = !service.spec.storage.has_volume() && self.is_unfit_for_service(from);
         let must_leave = self.is_excluded(from) || self.is_damaged(from);
         if order.is_none() && !is_stuck && !is_given_back_elsewhere && !must_leave {
             return None;

@@ -65,7 +65,7 @@ impl Volume<'_> {
     /// The files that were written to the plain directory or a kept original, and the processes that still use an original.
     fn uses_beside(&self) -> Vec<(NodeId, Text)> {
         let (ledger, name) = (self.copies.ledger, self.service_name);
-        let is_served = self.service().is_some_and(|service| service.spec.volume.is_some());
+        let is_served = self.service().is_some_and(|service| service.spec.storage.has_volume());
         if !is_served || self.lineage().is_none() {
             return Vec::new();
         }
@@ -190,7 +190,7 @@ impl Volume<'_> {
         let service = self.service()?;
         let primary = self.copies.primary().map(|primary| primary.node);
         let node = match self.is_adopted() {
-            true => primary.filter(|_| service.spec.volume.is_none())?,
+            true => primary.filter(|_| !service.spec.storage.has_volume())?,
             false => super::last_node_of(service).or(primary)?,
         };
         if primary.is_some_and(|primary| primary != node) {

@@ -5,8 +5,8 @@ use super::state::Away;
 use crate::{
     ids::{Generation, LeaseEpoch, NodeId},
     ledger::{
-        DeathRecord, Driver, EventType, Feature, HeldInstance, InstanceState, Ledger, Placement, Report,
-        Scheduling, Workload, apply::Entry, instances::apply::ReportedInstance,
+        DeathRecord, EventType, Feature, HeldInstance, InstanceState, Ledger, Placement, Report, Scheduling,
+        Workload, apply::Entry, instances::apply::ReportedInstance,
     },
     text::{
         Text,
@@ -18,7 +18,7 @@ use crate::{
 impl Away {
     fn new(workload: &Workload, index: u32, placement: Placement, since: WallTime) -> Self {
         let spec = workload.spec_of(&placement);
-        let unit = if let Driver::Systemd { unit } = &spec.driver { Some(unit.clone()) } else { None };
+        let unit = spec.driver.unit().map(str::to_owned);
         let (is_exclusive, path) = (spec.is_exclusive(), workload.data_path(&placement));
         Self { index, placement, since, is_exclusive, unit, path }
     }

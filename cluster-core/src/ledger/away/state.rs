@@ -5,7 +5,7 @@
 
 use crate::{
     ids::{LeaseEpoch, NodeId},
-    ledger::{Driver, Ledger, Placement, WorkloadSpec, is_default},
+    ledger::{Ledger, Placement, WorkloadSpec, is_default},
     time::WallTime,
 };
 use serde::{Deserialize, Serialize};
@@ -30,13 +30,13 @@ pub struct Away {
 
 impl Away {
     fn has_unit_of(&self, spec: &WorkloadSpec) -> bool {
-        matches!(&spec.driver, Driver::Systemd { unit } if self.unit.as_ref() == Some(unit))
+        spec.driver.unit().is_some_and(|unit| self.unit.as_deref() == Some(unit))
     }
 
     fn has_port_or_path_of(&self, spec: &WorkloadSpec) -> bool {
         let has_port = |port: &u16| self.placement.ports.values().any(|own| own == port);
         spec.ports.values().any(has_port)
-            || spec.data.as_ref().is_some_and(|data| self.path.as_ref() == Some(&data.path))
+            || spec.storage.snapshots().is_some_and(|data| self.path.as_ref() == Some(&data.path))
     }
 }
 

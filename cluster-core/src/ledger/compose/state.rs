@@ -1,7 +1,7 @@
 //! The public part of a project, and the states of its services.
 
 use crate::{
-    ledger::{Driver, Pull, WorkloadSpec},
+    ledger::Pull,
     text::{Text, catalogue::compose},
 };
 use serde::{Deserialize, Serialize};
@@ -80,12 +80,5 @@ impl ServiceStatus {
         let late = services.iter().filter(|service| matches!(service.state, Waiting | Starting | Restarting));
         let first = late.min_by_key(|service| (service.last_failure.is_none(), service.state == Waiting))?;
         Some(first.last_failure.clone().unwrap_or_else(|| compose::WAITS_FOR_SERVICE.with(&[&first.name])))
-    }
-}
-
-impl WorkloadSpec {
-    #[must_use]
-    pub fn compose(&self) -> Option<&ComposeSpec> {
-        if let Driver::Compose(project) = &self.driver { Some(project) } else { None }
     }
 }

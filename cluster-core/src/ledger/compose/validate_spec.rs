@@ -11,7 +11,7 @@ use crate::{
     text::catalogue::compose,
 };
 
-pub(in crate::ledger) fn check(spec: &WorkloadSpec, project: &ComposeSpec) -> Checked {
+pub(crate) fn check(spec: &WorkloadSpec, project: &ComposeSpec) -> Checked {
     let name = &spec.name;
     let is_plain_singleton =
         spec.kind == Kind::Singleton && spec.exec == ExecSpec::default() && spec.reload.is_none();
@@ -26,7 +26,7 @@ pub(in crate::ledger) fn check(spec: &WorkloadSpec, project: &ComposeSpec) -> Ch
 }
 
 impl ComposeSpec {
-    pub(in crate::ledger) fn texts(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn texts(&self) -> impl Iterator<Item = &String> {
         let of_images = self.images.iter().flat_map(|(service, image)| {
             [service, &image.name]
                 .into_iter()

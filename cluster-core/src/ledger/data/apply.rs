@@ -80,7 +80,7 @@ impl Workload {
     /// The data directory of the placed instance, unless the roles of a volume say where the newest data is.
     pub(in crate::ledger) fn data_path(&self, placement: &Placement) -> Option<String> {
         let spec = self.spec_of(placement);
-        spec.data.as_ref().filter(|_| spec.volume.is_none()).map(|data| data.path.clone())
+        spec.storage.snapshots().filter(|_| !spec.storage.has_volume()).map(|data| data.path.clone())
     }
 }
 
@@ -95,7 +95,7 @@ impl Ledger {
         let Some(workload) = self.workloads.get_mut(reported.workload) else { return };
         let placement = workload.slots.get(&reported.index).and_then(|slot| slot.placement.as_ref());
         let path = placement.and_then(|placement| workload.data_path(placement));
-        if path.is_some() && workload.spec.data.is_some() {
+        if path.is_some() && workload.spec.storage.has_snapshots() {
             // From now on, the slot follows the data.
             workload.directory = None;
         }
@@ -270,7 +270,7 @@ impl Ledger {
 
     /// The store to which a workload's snapshots are written now.
     pub(super) fn store_of(&self, name: &str) -> String {
-        let backup = self.workloads.get(name).and_then(|workload| workload.spec.backup());
+        let backup = self.workloads.get(name).and_then(|workload| workload.spec.storage.backup());
         backup.map(|backup| backup.to.clone()).unwrap_or_default()
     }
 

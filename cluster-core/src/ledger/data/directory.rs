@@ -47,7 +47,7 @@ impl Ledger {
     /// The volume that has given this workload's directory back, and the host. The workload may have had another name then.
     /// After a restore of the ledger, only the hosts have that record.
     pub(crate) fn given_back_volume(&self, spec: &WorkloadSpec) -> Option<(Lineage, String)> {
-        if spec.kind != Kind::Singleton || spec.volume.is_some() {
+        if spec.kind != Kind::Singleton || spec.storage.has_volume() {
             return None;
         }
         let is_renamed = |lineage: &Lineage, host: &str| {
@@ -76,7 +76,8 @@ impl Ledger {
         let Some((lineage, host)) = given_back else { return };
         let node = self.node_by_name(&host).map(|(id, _)| id);
         if let Some(workload) = self.workloads.get_mut(name)
-            && (workload.spec.data.is_none() || workload.slots.values().all(|slot| slot.data.is_none()))
+            && (!workload.spec.storage.has_snapshots()
+                || workload.slots.values().all(|slot| slot.data.is_none()))
         {
             workload.directory = Some(Box::new(HomeDirectory { node, host, path: lineage.path }));
         }
@@ -113,7 +114,7 @@ impl Ledger {
                 home.node = Some(node);
                 home.host.clone_from(&host);
             }
-            None if workload.spec.data.is_some() => {}
+            None if workload.spec.storage.has_snapshots() => {}
             None => return,
         }
         let spec = &self.workloads[name].spec;

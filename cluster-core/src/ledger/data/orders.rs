@@ -79,7 +79,7 @@ impl Ledger {
             let workload = &self.workloads[&name];
             let home = self.node_of_directory(workload);
             let has_data =
-                workload.spec.data.is_some() || home.is_some() || !workload.newer_images.is_empty();
+                workload.spec.storage.has_snapshots() || home.is_some() || !workload.newer_images.is_empty();
             if !has_data && workload.spec.move_after().is_some_and(|after| after.is_zero()) {
                 continue;
             }

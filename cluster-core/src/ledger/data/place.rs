@@ -92,7 +92,7 @@ impl Workload {
     /// instance up.
     #[must_use]
     pub fn restores_first(&self, slot: &Slot) -> bool {
-        self.spec.data.is_some()
+        self.spec.storage.has_snapshots()
             && self.spec.recovery.restore == Restore::BeforeMigrate
             && slot.last == InstanceState::Failed
             && !slot.restored
@@ -124,7 +124,9 @@ impl Ledger {
                 .filter(|node| database.needs(*node))
                 .map_or(DataPlace::Anywhere, DataPlace::Only);
         }
-        let Some(data) = &workload.spec.data else { return self.place_without_data(workload, slot) };
+        let Some(data) = workload.spec.storage.snapshots() else {
+            return self.place_without_data(workload, slot);
+        };
         if let Some(drained) = self.find_node_to_return_to(slot) {
             return DataPlace::Only(drained);
         }

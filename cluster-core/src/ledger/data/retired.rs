@@ -26,7 +26,7 @@ impl Ledger {
     /// Gives the new slots of a workload what their predecessors knew.
     pub(in crate::ledger) fn adopt_retired_data(&mut self, name: &str) {
         let Some(workload) = self.workloads.get(name) else { return };
-        let Some(path) = workload.spec.data.as_ref().map(|data| data.path.clone()) else { return };
+        let Some(path) = workload.spec.storage.snapshots().map(|data| data.path.clone()) else { return };
         let is_back = |retired: &RetiredData| {
             retired.workload == name
                 && workload.slots.get(&retired.index).is_some_and(|slot| slot.pinned.is_none())

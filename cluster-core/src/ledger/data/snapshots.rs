@@ -104,7 +104,7 @@ impl Ledger {
         index: u32,
     ) -> Result<&mut BackupStatus, Rejection> {
         let workload = self.workload_mut(name)?;
-        let has_backup = workload.spec.backup().is_some();
+        let has_backup = workload.spec.storage.backup().is_some();
         let none = |what: &str| {
             reject(RejectionReason::Invalid, rejections::NO_BACKUP_SECTION.with(&[&name, &what]))
         };
@@ -131,7 +131,7 @@ impl Ledger {
 
     pub(super) fn slot_with_data(&mut self, name: &str, index: u32) -> Result<&mut Slot, Rejection> {
         let workload = self.workload_mut(name)?;
-        if workload.spec.data.is_none() {
+        if !workload.spec.storage.has_snapshots() {
             return Err(reject(RejectionReason::Invalid, rejections::NO_DATA_SECTION.with(&[&name])));
         }
         let desired = workload.desired();

@@ -36,7 +36,7 @@ impl Workload {
     /// Whether it is a database, and this node has a copy of it.
     #[must_use]
     pub fn has_copy_on(&self, node: NodeId) -> bool {
-        self.spec.database.is_some() && self.slots.values().any(|slot| slot.pinned == Some(node))
+        self.spec.storage.has_servers() && self.slots.values().any(|slot| slot.pinned == Some(node))
     }
 }
 

@@ -23,7 +23,7 @@ use std::collections::BTreeSet;
 impl Ledger {
     /// Gives a new database its roles, and its slots to the nodes that have data for it.
     pub(in crate::ledger) fn fit_database(&mut self, entry: &Entry<'_>, name: &str) {
-        let Some(spec) = self.workloads.get(name).and_then(|workload| workload.spec.database.as_ref()) else {
+        let Some(spec) = self.workloads.get(name).and_then(|workload| workload.spec.storage.servers()) else {
             return;
         };
         let from = spec.from.as_ref().and_then(|from| self.node_by_name(from)).map(|(id, _)| id);

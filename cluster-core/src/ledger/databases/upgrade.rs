@@ -170,7 +170,7 @@ impl Workload {
     /// An upgrade restarts the servers itself, so another version or path doesn't make them outdated.
     pub(in crate::ledger) fn needs_new_instance_since(&self, old: &WorkloadSpec) -> bool {
         let has_upgrade = self.roles.as_ref().is_some_and(|roles| roles.upgrade.is_some());
-        match self.spec.database.as_ref().filter(|_| has_upgrade) {
+        match self.spec.storage.servers().filter(|_| has_upgrade) {
             Some(database) => in_place(old, &database.place()).needs_new_instance(&self.spec),
             None => old.needs_new_instance(&self.spec),
         }
@@ -179,7 +179,7 @@ impl Workload {
 
 fn in_place(spec: &WorkloadSpec, place: &VersionPlace) -> WorkloadSpec {
     let mut spec = spec.clone();
-    spec.database.iter_mut().for_each(|database| database.set_place(place));
+    spec.storage.postgresql_mut().into_iter().for_each(|database| database.set_place(place));
     spec
 }
 

@@ -8,7 +8,7 @@ use super::{
 use crate::{
     database::Database,
     ledger::{
-        Driver, Feature, Kind, Ledger, WorkloadSpec,
+        Feature, Kind, Ledger, WorkloadSpec,
         validate::{Checked, ensure},
         workloads::validate_runtime::is_secret,
     },
@@ -187,12 +187,12 @@ impl DatabaseSpec {
 }
 
 pub(in crate::ledger) fn check(spec: &WorkloadSpec) -> Checked {
-    let Some(database) = &spec.database else { return Ok(()) };
+    let Some(database) = spec.storage.servers() else { return Ok(()) };
     let require = |holds: bool, what: &str| ensure(holds, || format!("workload {}: {what}", spec.name));
     let is_plain = spec.kind == Kind::Replicas
-        && spec.driver == Driver::Exec
+        && spec.driver.capabilities().runs_host_command
         && spec.exec.command.is_empty()
-        && spec.data.is_none();
+        && !spec.storage.has_snapshots();
     require(
         is_plain && spec.recovery.keep_on_isolation,
         "a database has replicas, and no command, driver or data of its own",
@@ -281,12 +281,13 @@ impl Ledger {
     pub(in crate::ledger) fn check_database(&self, spec: &WorkloadSpec) -> Checked {
         let (name, known) = (&spec.name, self.workloads.get(&spec.name));
         let require = |holds: bool, what: &str| ensure(holds, || format!("workload {name}: {what}"));
-        let is_same_kind = known.is_none_or(|known| known.spec.database.is_some() == spec.database.is_some());
+        let is_same_kind =
+            known.is_none_or(|known| known.spec.storage.has_servers() == spec.storage.has_servers());
         require(is_same_kind, "it is of another kind: delete it, wait until it is gone, apply again")?;
-        let Some(new) = &spec.database else { return Ok(()) };
+        let Some(new) = spec.storage.servers() else { return Ok(()) };
         let has_begun =
             known.and_then(|known| known.roles.as_ref()).is_some_and(|roles| roles.primary.is_some());
-        match known.and_then(|known| known.spec.database.as_ref()).filter(|_| has_begun) {
+        match known.and_then(|known| known.spec.storage.servers()).filter(|_| has_begun) {
             Some(old) if new.from.is_some() && new.from != old.from => require(
                 false,
                 "it has its data already, so `from` can't take any over; delete it first, or apply another name",

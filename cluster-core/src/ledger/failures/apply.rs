@@ -102,7 +102,7 @@ impl Ledger {
             last_seen_at: death.last_seen_at,
             detected_at: death.suspected_at,
             declared_at: death.declared_at,
-            evidence: death.evidence,
+            evidence: death.evidence.into(),
             observers: death.observers,
             ..Failure::new(subject.clone(), name, death.method)
         };

@@ -4,7 +4,7 @@ use super::state::{Reload, ReloadSpec};
 use crate::{
     ids::Generation,
     ledger::{
-        Driver, EventType, Ledger, Placement, RejectionReason, Reply, WorkloadSpec,
+        EventType, Ledger, Placement, RejectionReason, Reply, WorkloadSpec,
         apply::{Entry, Outcome, reject},
         databases::roles::stale,
         instances::apply::ReportedInstance,
@@ -27,8 +27,8 @@ impl WorkloadSpec {
     /// How an operator's order reloads it. A unit or a project needs no settings for that.
     #[must_use]
     pub fn reload_method(&self) -> Option<ReloadSpec> {
-        let is_unit = matches!(self.driver, Driver::Systemd { .. }) && self.is_service();
-        let has_default = is_unit || self.compose().is_some();
+        let has_own_reload = self.driver.capabilities().has_own_reload && self.is_service();
+        let has_default = has_own_reload || self.compose().is_some();
         self.reload.as_deref().cloned().or_else(|| has_default.then(ReloadSpec::default))
     }
 }

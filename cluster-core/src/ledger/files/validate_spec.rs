@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     ledger::{
-        Driver, Hook, Ledger, RejectionReason, WorkloadSpec,
+        Hook, Ledger, RejectionReason, WorkloadSpec,
         apply::reject,
         validate::{Checked, ensure},
         workloads::validate_runtime::{check_hook, is_text},
@@ -35,10 +35,10 @@ pub(in crate::ledger) fn check(spec: &WorkloadSpec) -> Checked {
 fn check_reload(spec: &WorkloadSpec, reload: &ReloadSpec) -> Checked {
     let has_one_method = match (reload.signal, reload.command.first()) {
         (Some(_), Some(_)) => false,
-        (None, None) => matches!(spec.driver, Driver::Systemd { .. }),
+        (None, None) => spec.driver.capabilities().has_own_reload,
         _ => true,
     };
-    ensure(has_one_method && spec.is_service() && spec.database.is_none(), || {
+    ensure(has_one_method && spec.is_service() && !spec.storage.has_servers(), || {
         files::INVALID_RELOAD.with(&[&spec.name])
     })?;
     for command in [&reload.check, &reload.command].into_iter().filter(|command| !command.is_empty()) {
@@ -82,10 +82,10 @@ fn overlap(spec: &WorkloadSpec, path: &str) -> Option<Text> {
         return Some(files::INSIDE_FILE.with(&[&file]));
     }
     let restored = spec
-        .data
-        .as_ref()
+        .storage
+        .snapshots()
         .map(|data| &data.path)
-        .or(spec.database.as_ref().map(|database| &database.path))?;
+        .or(spec.storage.servers().map(|database| &database.path))?;
     directories().chain([path]).any(|directory| directory == restored).then(|| files::INSIDE_DATA.text())
 }
 

@@ -6,8 +6,8 @@ use crate::{
     ids::{Generation, InstanceId, LeaseEpoch, NodeId},
     lease::LeaseKind,
     ledger::{
-        Body, DataRole, Driver, Feature, InstanceState, Kind, Ledger, LoadedSecrets, Move, NodeState,
-        Placement, Rejection, RejectionReason, Reply, Restoring, Role, Scheduling, Slot,
+        Body, DataRole, Feature, InstanceState, Kind, Ledger, LoadedSecrets, Move, NodeState, Placement,
+        Rejection, RejectionReason, Reply, Restoring, Role, Scheduling, Slot,
         apply::{Entry, Outcome, reject},
         data::place::DataPlace,
     },
@@ -73,7 +73,7 @@ impl Ledger {
         };
         self.generation = generation;
         let runs_there = self.unit_runs(name, node);
-        let is_database = self.workloads[name].spec.database.is_some();
+        let is_database = self.workloads[name].spec.storage.has_servers();
         let spec = &self.workloads[name].spec;
         let may_have_waited =
             spec.has_relations() || !spec.files.is_empty() || spec.secret_names().next().is_some();
@@ -137,8 +137,7 @@ impl Ledger {
 
     /// Whether the workload's unit runs on this node without a lease.
     fn unit_runs(&self, name: &str, node: NodeId) -> bool {
-        let Some(Driver::Systemd { unit }) = self.workloads.get(name).map(|workload| &workload.spec.driver)
-        else {
+        let Some(unit) = self.workloads.get(name).and_then(|workload| workload.spec.driver.unit()) else {
             return false;
         };
         self.nodes.get(&node).is_some_and(|node| node.profile.units.get(unit) == Some(&true))
@@ -196,7 +195,7 @@ impl Ledger {
             .slots
             .get(&index)
             .and_then(|slot| slot.pinned)
-            .filter(|_| workload.spec.database.is_some());
+            .filter(|_| workload.spec.storage.has_servers());
         if pinned.map_or_else(|| workload.has_copy_on(node), |pinned| pinned != node) {
             return Err(reject(
                 RejectionReason::DataElsewhere,
@@ -226,8 +225,8 @@ impl Ledger {
     }
 
     fn data_role(&self, name: &str, index: u32, has_data: bool) -> DataRole {
-        let is_followed =
-            self.has(Feature::NewestData) && self.workloads.get(name).is_some_and(|w| w.spec.data.is_some());
+        let is_followed = self.has(Feature::NewestData)
+            && self.workloads.get(name).is_some_and(|w| w.spec.storage.has_snapshots());
         match self.slot(name, index).and_then(|slot| slot.data.as_ref()) {
             Some(newest) if has_data && newest.saved => DataRole::Returned,
             _ if is_followed => DataRole::Followed,
@@ -288,7 +287,7 @@ impl Ledger {
         if workload.spec.kind == Kind::Daemon {
             return Err(reject(RejectionReason::Invalid, rejections::MOVE_OF_DAEMON.with(&[&name])));
         }
-        if workload.spec.database.is_some() {
+        if workload.spec.storage.has_servers() {
             let message = rejections::MOVE_OF_DATABASE.with(&[&name]);
             return Err(reject(RejectionReason::Invalid, message));
         }

@@ -78,7 +78,7 @@ impl Ledger {
             last_seen_at: death.last_seen_at.min(entry.now),
             suspected_at: death.suspected_at.min(entry.now),
             declared_at: entry.now,
-            evidence: clip_evidence(&evidence),
+            evidence: clip_evidence(&evidence).into(),
             observers: if self.has(Feature::Diagnoses) { death.observers.clone() } else { Vec::new() },
         };
         let Some(node) = self.nodes.get_mut(&death.node) else { return };
@@ -95,7 +95,10 @@ impl Ledger {
         let unseen_ms = entry.now.since_ms(record.last_seen_at);
         let unseen = self.span(unseen_ms);
         let summary = events::NODE_DEAD.with(&[&name, &self.view_epoch, &unseen]);
-        let fields = [("view_epoch", self.view_epoch.to_string()), ("evidence", record.evidence.join("; "))];
+        let fields = [
+            ("view_epoch", self.view_epoch.to_string()),
+            ("evidence", record.evidence.sentences().join("; ")),
+        ];
         self.event(entry, EventType::NodeDead, &name, summary, &fields);
         let ran_on = self.nodes.get(&death.node).is_some_and(Node::only_agent_was_silent);
         if death.epoch != NONE {
@@ -133,7 +136,7 @@ impl Ledger {
             last_seen_at: seen,
             suspected_at: seen,
             declared_at: entry.now,
-            evidence: clip_evidence(evidence),
+            evidence: clip_evidence(evidence).into(),
             observers: Vec::new(),
         };
         self.mark_away(entry, id, NONE, &record);
@@ -193,7 +196,7 @@ impl Ledger {
         let placed = workload.slots.get(&held.index).and_then(|slot| slot.placement.as_ref());
         let path = placed.and_then(|placement| workload.data_path(placement));
         let wanted = workload.wants(held.index);
-        let stays_with_node = workload.spec.kind == Kind::Daemon || workload.spec.database.is_some();
+        let stays_with_node = workload.spec.kind == Kind::Daemon || workload.spec.storage.has_servers();
         let keeps_home = Feature::HomeNode.is_in(self.level);
         let follows_data = Feature::NewestData.is_in(self.level);
         let window_ms = workload.spec.restart_window_ms();

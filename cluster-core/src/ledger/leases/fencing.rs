@@ -141,7 +141,7 @@ impl Ledger {
     /// nothing about its epochs. A drill stops the agent and leaves the machine running, so there the lease is enough.
     pub(super) fn require_fence(&mut self, id: NodeId, death: &DeathRecord) {
         let required = self.nodes.get(&id).is_some_and(|node| node.profile.fence_required);
-        if !required || !self.has(Feature::Fencing) || death.is_drill() {
+        if !required || !self.has(Feature::Fencing) || death.evidence.is_drill() {
             return;
         }
         for revocation in self.revocations.values_mut().filter(|r| r.node == id && r.safe_at.is_none()) {

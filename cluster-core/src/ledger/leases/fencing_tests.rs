@@ -1,6 +1,6 @@
 //! Invariant 1: a confirmation that a host is off makes only the epochs safe that ended before.
 
-use crate::{ledger::tests::*, text::catalogue::evidence};
+use crate::ledger::tests::*;
 
 fn confirmed(script: &Script, node: &str) -> Body {
     let epoch = script.node(node).death.as_ref().map_or(LeaseEpoch(0), |death| death.epoch);
@@ -156,7 +156,7 @@ fn a_drill_doesnt_pause_the_machine() {
     script.ok(requires_fence(node_up("n1", 1, None)));
     script.run_singleton("db", "n1");
     let mut death = script.death("n1");
-    death.evidence = vec![evidence::DRILL.text()];
+    death.evidence = crate::ledger::DeathEvidence::of_drill(Vec::new()).into();
     let epoch = death.epoch;
     script.ok(Body::NodesDead { deaths: vec![death] });
     script.mark_safe(epoch);

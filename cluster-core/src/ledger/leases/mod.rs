@@ -1,6 +1,7 @@
 //! Deaths of nodes, the revocation of their leases, and fencing.
 
 mod apply;
+pub(super) mod evidence;
 mod fencing;
 #[cfg(test)]
 mod fencing_tests;

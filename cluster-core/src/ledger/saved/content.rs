@@ -97,8 +97,11 @@ impl Workload {
         self.start_waits.finish(saved_at);
         self.restart_through = Generation::default();
         // An upgrade that hasn't converted the data doesn't continue.
-        if let Some((database, upgrade)) =
-            self.spec.database.as_mut().zip(self.roles.as_ref().and_then(|roles| roles.upgrade.as_ref()))
+        if let Some((database, upgrade)) = self
+            .spec
+            .storage
+            .postgresql_mut()
+            .zip(self.roles.as_ref().and_then(|roles| roles.upgrade.as_ref()))
         {
             database.set_place(upgrade.place());
         }

@@ -23,10 +23,18 @@ impl Secret {
 impl WorkloadSpec {
     /// The cluster's secrets that it uses. A name may come twice.
     pub fn secret_names(&self) -> impl Iterator<Item = &str> {
-        let of_users =
-            self.database.iter().flat_map(|database| database.users.values()).filter_map(Secret::name);
-        let of_archives =
-            self.database.iter().flat_map(|database| database.archive_passwords()).filter_map(Secret::name);
+        let of_users = self
+            .storage
+            .servers()
+            .into_iter()
+            .flat_map(|database| database.users.values())
+            .filter_map(Secret::name);
+        let of_archives = self
+            .storage
+            .servers()
+            .into_iter()
+            .flat_map(|database| database.archive_passwords())
+            .filter_map(Secret::name);
         self.loaded_secrets().chain(of_users).chain(self.backup_secret()).chain(of_archives)
     }
 
@@ -37,7 +45,7 @@ impl WorkloadSpec {
 
     #[must_use]
     pub fn backup_secret(&self) -> Option<&str> {
-        self.backup()?.password.as_ref()?.name()
+        self.storage.backup()?.password.as_ref()?.name()
     }
 
     pub fn secrets_in_variables(&self) -> impl Iterator<Item = &str> {

@@ -8,7 +8,7 @@ use crate::{
     database::volume::{Volume, last_node_of},
     ids::NodeId,
     ledger::{
-        Confirming, DatabaseSpec, Feature, Kind, Ledger, NewestData, RejectionReason, Restoring, Workload,
+        Confirming, Feature, Kind, Ledger, NewestData, RejectionReason, Restoring, Storage, Workload,
         WorkloadSpec,
         apply::{Entry, reject},
         validate::{Checked, ensure},
@@ -25,7 +25,7 @@ impl Ledger {
     /// Adapts the volume to a new specification of its service.
     pub(in crate::ledger) fn fit_volume(&mut self, entry: &Entry<'_>, name: &str) {
         let Some(service) = self.workloads.get(name) else { return };
-        if let Some(volume) = &service.spec.volume {
+        if let Some(volume) = service.spec.storage.volume() {
             let mut servers = self.spec_of_servers(service, volume);
             let present = Volume::of_service(self, name).filter(|known| known.spec.copies == volume.copies);
             if present.is_some_and(|known| known.copies.roles.volume.extra_slot.is_some()) {
@@ -56,13 +56,7 @@ impl Ledger {
         spec.ports.insert(VOLUME_PORT.to_owned(), volume.port);
         spec.recovery.stop_timeout_ms = SERVER_STOP_TIMEOUT_MS;
         spec.update.rollback = false;
-        spec.database = Some(Box::new(DatabaseSpec {
-            path: volume.path.clone(),
-            strict: volume.strict,
-            from,
-            volume: Some(volume.clone()),
-            ..DatabaseSpec::default()
-        }));
+        spec.storage = Storage::of_volume_servers(volume, from);
         spec
     }
 
@@ -84,8 +78,8 @@ impl Ledger {
             return;
         }
         let spec = &self.workloads[name].spec;
-        let is_given_back = spec.volume.is_none();
-        let backed_up_path = spec.data.as_ref().map(|data| data.path.clone());
+        let is_given_back = !spec.storage.has_volume();
+        let backed_up_path = spec.storage.snapshots().map(|data| data.path.clone());
         if let Some(roles) = self.roles_mut(&volume_name(name)) {
             // With snapshots, the directory itself records that the service has used it.
             roles.is_unproven &= backed_up_path.is_some();

@@ -5,7 +5,7 @@ use super::state::{DirectorySummary, ImageRank};
 use crate::{
     checksum,
     ids::{Generation, NodeId},
-    ledger::{Driver, Kind, Ledger, Reply, WorkloadSpec, apply::Outcome, is_default, validate::ensure},
+    ledger::{Kind, Ledger, Reply, WorkloadSpec, apply::Outcome, is_default, validate::ensure},
     limits::INVENTORY_MAX,
 };
 use serde::{Deserialize, Serialize};
@@ -40,15 +40,7 @@ pub struct ProgramId(pub u64);
 impl ProgramId {
     #[must_use]
     pub fn of(spec: &WorkloadSpec) -> Option<Self> {
-        let words: Vec<&String> = match &spec.driver {
-            Driver::Exec => spec.exec.command.iter().chain(&spec.exec.working_dir).collect(),
-            Driver::Systemd { unit } => vec![unit],
-            // The image may change with each release.
-            Driver::Docker(container) => container.volumes.iter().collect(),
-            Driver::Compose(project) => {
-                project.images.iter().flat_map(|(service, image)| [service, &image.name]).collect()
-            }
-        };
+        let words = spec.driver.identity(spec);
         let bytes = words.iter().flat_map(|word| word.bytes().chain([0]));
         (spec.kind == Kind::Singleton && !words.is_empty()).then(|| Self(checksum::of(bytes)))
     }

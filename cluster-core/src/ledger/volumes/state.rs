@@ -3,7 +3,7 @@
 
 use crate::{
     ids::NodeId,
-    ledger::{Feature, Ledger, Workload, WorkloadSpec, is_default},
+    ledger::{Feature, Ledger, Storage, Workload, WorkloadSpec, is_default},
     limits::{SENTENCE_BYTES, clip},
 };
 use core::ops::RangeInclusive;
@@ -92,14 +92,14 @@ impl WorkloadSpec {
     /// Whether its replicas are the servers of a volume.
     #[must_use]
     pub fn is_volume(&self) -> bool {
-        self.database.as_ref().is_some_and(|database| database.volume.is_some())
+        matches!(self.storage, Storage::VolumeServers(_))
     }
 
     /// The directory that is replicated or backed up.
     #[must_use]
     pub fn data_directory(&self) -> Option<&str> {
-        let replicated = self.volume.as_ref().map(|volume| volume.path.as_str());
-        replicated.or_else(|| Some(&self.data.as_ref()?.path))
+        let replicated = self.storage.volume().map(|volume| volume.path.as_str());
+        replicated.or_else(|| Some(&self.storage.snapshots()?.path))
     }
 }
 

@@ -29,7 +29,7 @@ impl VolumeSpec {
 }
 
 pub(in crate::ledger) fn check(spec: &WorkloadSpec) -> Checked {
-    let Some(volume) = &spec.volume else { return Ok(()) };
+    let Some(volume) = spec.storage.volume() else { return Ok(()) };
     let name = &spec.name;
     ensure(spec.kind == Kind::Singleton, || volumes::ONLY_SINGLETONS.with(&[name]))?;
     let is_valid_sync = match volume.sync {
@@ -39,7 +39,8 @@ pub(in crate::ledger) fn check(spec: &WorkloadSpec) -> Checked {
     let settings = [
         (
             "data.path",
-            VolumeSpec::is_path(&volume.path) && spec.data.iter().all(|data| data.path == volume.path),
+            VolumeSpec::is_path(&volume.path)
+                && spec.storage.snapshots().into_iter().all(|data| data.path == volume.path),
         ),
         ("data.copies", VolumeSpec::COPIES.contains(&volume.copies)),
         ("data.size", volume.size_bytes.is_none_or(|bytes| VolumeSpec::SIZE_BYTES.contains(&bytes))),
@@ -59,18 +60,18 @@ impl Ledger {
         let name = &spec.name;
         let servers = self.workloads.get(&volume_name(name));
         if let Some(existing) =
-            servers.filter(|servers| !servers.deleted).and_then(|servers| servers.spec.database.as_ref())
+            servers.filter(|servers| !servers.deleted).and_then(|servers| servers.spec.storage.servers())
         {
             let keeps_path = spec.data_directory().is_none_or(|path| path == existing.path);
             ensure(keeps_path, || volumes::PATH_IS_FIXED.with(&[name, &existing.path]))?;
         }
-        let Some(volume) = &spec.volume else { return Ok(()) };
+        let Some(volume) = spec.storage.volume() else { return Ok(()) };
         ensure(servers.is_none_or(|servers| !servers.deleted), || volumes::STILL_STOPPING.with(&[name]))?;
         let known = self.workloads.get(name).map(|known| &known.spec);
         if let Some(path) = known.and_then(WorkloadSpec::data_directory) {
             ensure(path == volume.path, || volumes::PATH_IS_FIXED.with(&[name, &path]))?;
         }
-        let known_from = known.and_then(|known| known.volume.as_ref()?.from.as_ref());
+        let known_from = known.and_then(|known| known.storage.volume()?.from.as_ref());
         let Some(from) = volume.from.as_ref().filter(|from| Some(*from) != known_from) else { return Ok(()) };
         ensure(self.node_by_name(from).is_some(), || volumes::UNKNOWN_SOURCE.with(&[name, from]))?;
         let last = self

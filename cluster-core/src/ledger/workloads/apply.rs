@@ -3,7 +3,7 @@
 
 use super::{
     index::Mark,
-    spec::{Driver, Kind, Secret, WorkloadSpec},
+    spec::{Kind, Secret, WorkloadSpec},
     state::{InstanceState, Pause, Slot, Workload},
 };
 use crate::{
@@ -57,7 +57,7 @@ impl Ledger {
         self.check_shared_files(specs)?;
         let new = names.iter().filter(|name| !self.workloads.contains_key(name)).count();
         let adds_volume = |spec: &&WorkloadSpec| {
-            spec.volume.is_some() && !self.workloads.contains_key(&volume_name(&spec.name))
+            spec.storage.has_volume() && !self.workloads.contains_key(&volume_name(&spec.name))
         };
         if self.workloads.len() + new + specs.iter().filter(adds_volume).count() > WORKLOADS_MAX {
             return Err(reject(
@@ -345,16 +345,7 @@ impl Ledger {
 impl WorkloadSpec {
     fn texts_of_level_2(&self) -> Vec<&String> {
         let mut texts = vec![&self.placement.require];
-        match &self.driver {
-            Driver::Exec => {}
-            Driver::Systemd { unit } => texts.push(unit),
-            Driver::Docker(docker) => {
-                texts.push(&docker.image);
-                texts.extend(docker.volumes.iter().chain(&docker.network).chain(docker.ports.keys()));
-                texts.extend(docker.options.texts());
-            }
-            Driver::Compose(project) => texts.extend(project.texts()),
-        }
+        texts.extend(self.driver.texts());
         let hooks = &self.hooks;
         let hooks = [&hooks.pre_start, &hooks.post_start, &hooks.pre_stop, &hooks.post_stop];
         texts.extend(hooks.into_iter().flatten().flat_map(|hook| &hook.command));
@@ -365,7 +356,7 @@ impl WorkloadSpec {
         texts.extend(secrets.map(|secret| match secret {
             Secret::File(text) | Secret::Env(text) | Secret::Cluster(text) => text,
         }));
-        if let Some(data) = &self.data {
+        if let Some(data) = self.storage.snapshots() {
             texts.extend([&data.path, &data.backup.to]);
             let hooks = data.backup.before.iter().chain(&data.backup.after);
             texts.extend(hooks.flat_map(|hook| &hook.command));
@@ -407,7 +398,7 @@ impl WorkloadSpec {
             + checks.sum::<usize>()
             + self.files.values().map(FileSpec::bytes).sum::<usize>()
             + self.addresses.len() * ADDRESS_BYTES
-            + self.volume.as_ref().map_or(0, |volume| volume.path.len())
-            + self.database.as_ref().map_or(0, |database| database.bytes())
+            + self.storage.volume().map_or(0, |volume| volume.path.len())
+            + self.storage.servers().map_or(0, |database| database.bytes())
     }
 }

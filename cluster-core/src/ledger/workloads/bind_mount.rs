@@ -1,6 +1,6 @@
 //! Parses an entry of `docker.volumes`. The ledger stores these entries as texts, and its rules don't interpret them.
 
-use super::spec::{Driver, WorkloadSpec};
+use super::spec::WorkloadSpec;
 use std::fmt;
 
 /// `/HOST:/CONTAINER[:OPTION,…]`.
@@ -59,9 +59,8 @@ impl WorkloadSpec {
     /// Whether only agents with `Feature::RelabeledVolumes` can start it.
     #[must_use]
     pub fn relabels_volumes(&self) -> bool {
-        let Driver::Docker(docker) = &self.driver else { return false };
-        docker
-            .volumes
+        self.driver
+            .bind_mounts()
             .iter()
             .filter_map(|volume| BindMount::parse(volume))
             .any(|mount| mount.relabel.is_some())

@@ -102,7 +102,7 @@ impl ContainerOptions {
         name == "ALL" || CAPABILITIES.contains(&name.strip_prefix("CAP_").unwrap_or(&name))
     }
 
-    pub(super) fn are_valid(&self) -> bool {
+    pub(crate) fn are_valid(&self) -> bool {
         let words = || self.entrypoint.iter().flatten();
         let is_ulimit =
             |(name, limit): (&String, &Ulimit)| Ulimit::NAMES.contains(&name.as_str()) && limit.is_ordered();
@@ -115,7 +115,7 @@ impl ContainerOptions {
             && self.ulimits.iter().all(is_ulimit)
     }
 
-    pub(super) fn texts(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn texts(&self) -> impl Iterator<Item = &String> {
         self.entrypoint.iter().flatten().chain(&self.cap_add).chain(&self.cap_drop).chain(self.ulimits.keys())
     }
 }

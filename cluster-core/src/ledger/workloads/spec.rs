@@ -4,15 +4,12 @@
 //! they have their default value.
 
 use super::{
-    container_options::ContainerOptions,
     recovery_spec::{MoveAfter, RecoverySpec, Restore},
+    storage::Storage,
 };
 use crate::{
     lease::{LONG_LEASE, LeaseKind},
-    ledger::{
-        AddressSpec, CheckSpec, ComposeSpec, DatabaseSpec, FileSpec, Probe, ReloadSpec, VolumeSpec,
-        is_default,
-    },
+    ledger::{AddressSpec, CheckSpec, Driver, FileSpec, Probe, ReloadSpec, is_default},
 };
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
@@ -45,7 +42,7 @@ impl Kind {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkloadSpec {
     pub name: String,
     pub kind: Kind,
@@ -58,54 +55,31 @@ pub struct WorkloadSpec {
     /// For the Docker driver, what runs in the container. Empty for the systemd driver.
     pub exec: ExecSpec,
     pub recovery: RecoverySpec,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub checks: Vec<CheckSpec>,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub driver: Driver,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub resources: Resources,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub placement: PlacementSpec,
     /// For `Cron` only.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub schedule: Option<CronSchedule>,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub update: UpdateSpec,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub hooks: Hooks,
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub data: Option<DataSpec>,
-    #[serde(default, skip_serializing_if = "is_default")]
+    pub storage: Storage,
     pub metrics: Option<MetricsSpec>,
     /// For jobs only: how long a run may take, with all of its attempts. From feature level 3 on.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub deadline_ms: Option<u64>,
     /// The addresses that follow its instances. From feature level 3 on, as what follows.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub addresses: Vec<AddressSpec>,
     /// How long an instance goes on serving after it has left addresses, names and lists. See `drain_wait`.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub drain_wait_ms: Option<u64>,
-    /// Set if its replicas are the servers of a database.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub database: Option<Box<DatabaseSpec>>,
-    /// Set if its data directory is replicated. `data` then only describes snapshots. From feature level 4 on.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub volume: Option<Box<VolumeSpec>>,
     /// By their paths on the host. From feature level 4 on, as what follows.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub files: BTreeMap<String, FileSpec>,
     /// Without it, a changed file restarts the instance.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub reload: Option<Box<ReloadSpec>>,
     /// The workloads that start before it, and stop after it.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub after: Vec<String>,
     /// The checks that only raise an alert.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub alert_checks: Vec<CheckSpec>,
     /// By the names in `ports`. A port that isn't listed uses TCP.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub port_protocols: BTreeMap<String, PortProtocol>,
 }
 
@@ -158,19 +132,17 @@ impl WorkloadSpec {
             exec: ExecSpec { command, ..ExecSpec::default() },
             recovery: RecoverySpec::default_for(kind),
             checks: Vec::new(),
-            driver: Driver::Exec,
+            driver: Driver::default(),
             resources: Resources::default(),
             placement: PlacementSpec::default(),
             schedule: None,
             update: UpdateSpec::default(),
             hooks: Hooks::default(),
-            data: None,
+            storage: Storage::None,
             metrics: None,
             deadline_ms: None,
             addresses: Vec::new(),
             drain_wait_ms: None,
-            database: None,
-            volume: None,
             files: BTreeMap::new(),
             reload: None,
             after: Vec::new(),
@@ -200,29 +172,28 @@ impl WorkloadSpec {
     /// Whether feature level 2 has everything that this specification uses.
     #[must_use]
     pub fn is_of_level_2(&self) -> bool {
-        let data = self.data.as_ref();
+        let data = self.storage.snapshots();
         self.recovery.is_of_level_2()
             && self.deadline_ms.is_none()
             && self.addresses.is_empty()
             && self.drain_wait_ms.is_none()
-            && self.database.is_none()
+            && !self.storage.has_servers()
             && self.exec.group.is_none()
             && !self.checks.iter().any(|check| matches!(check.probe, Probe::HttpHost { .. }))
-            && !matches!(&self.driver, Driver::Docker(docker) if docker.ignore_healthcheck)
+            && self.driver.level() <= 2
             && data.is_none_or(|data| data.may_lose_ms.is_none() && is_default(&data.backup.keep_longer))
     }
 
     /// Whether feature level 3 has all settings that this specification uses.
     pub(in crate::ledger) fn is_of_level_3(&self) -> bool {
-        self.volume.is_none()
+        !self.storage.has_volume()
             && !self.is_volume()
             && self.files.is_empty()
             && self.reload.is_none()
             && self.alert_checks.is_empty()
             && self.port_protocols.is_empty()
-            && self.compose().is_none()
-            && !self.database.as_ref().is_some_and(|database| database.needs_level_4())
-            && !matches!(&self.driver, Driver::Docker(docker) if !is_default(&docker.options))
+            && !self.storage.servers().is_some_and(|database| database.needs_level_4())
+            && self.driver.level() <= 3
             && !self.has_relations()
             && self.secret_names().next().is_none()
     }
@@ -232,11 +203,6 @@ impl WorkloadSpec {
     pub fn port_uses(&self, name: &str, protocol: PortProtocol) -> bool {
         let declared = self.port_protocols.get(name).copied().unwrap_or_default();
         declared == protocol || declared == PortProtocol::TcpAndUdp
-    }
-
-    /// Whether `new` publishes a container's ports for other protocols. Other drivers open their ports themselves.
-    fn changes_published_protocols(&self, new: &Self) -> bool {
-        matches!(self.driver, Driver::Docker(_)) && self.port_protocols != new.port_protocols
     }
 
     /// The checks that restart an instance, and then those that only raise an alert.
@@ -256,7 +222,7 @@ impl WorkloadSpec {
     pub fn is_exclusive(&self) -> bool {
         self.runs_once()
             || !self.recovery.keep_on_isolation
-            || (self.kind == Kind::Replicas && self.data.is_some())
+            || (self.kind == Kind::Replicas && self.storage.has_snapshots())
     }
 
     /// How long a host must be lost before its instance starts elsewhere. `None`: until the host is known to be off.
@@ -265,7 +231,7 @@ impl WorkloadSpec {
         match self.recovery.move_after {
             MoveAfter::ConfirmedOff => None,
             MoveAfter::Lost(ms) => Some(Duration::from_millis(ms)),
-            MoveAfter::Usual if self.data.is_some() && self.volume.is_none() => Some(MOVE_AFTER),
+            MoveAfter::Usual if self.storage.moves_by_snapshots() => Some(MOVE_AFTER),
             MoveAfter::Usual if self.is_service() => Some(Duration::ZERO),
             MoveAfter::Usual => Some(LONG_LEASE),
         }
@@ -294,87 +260,18 @@ impl WorkloadSpec {
         if may_freeze && !stops_when_isolated { recovery.freeze_for_ms.unwrap_or(FREEZE_FOR_MS) } else { 0 }
     }
 
-    /// Whether a running instance is outdated when `new` replaces this specification. From feature level 3 on it is only
-    /// replaced if `changes_process`, or if its node no longer fits.
-    #[must_use]
-    pub fn needs_new_instance(&self, new: &Self) -> bool {
-        self.needs_new_place(new)
-            || self.server() != new.server()
-            || self.changes_published_protocols(new)
-            || self.exec != new.exec
-            || self.hooks != new.hooks || self.files != new.files || self.data_directory() != new.data_directory()
-            || self.recovery.isolation_grace_ms != new.recovery.isolation_grace_ms
-            // A wrong check would end all replicas at the same time.
-            || (self.kind == Kind::Replicas && self.checks != new.checks)
-    }
-
-    /// What the server of a database is started with.
-    fn server(&self) -> Option<(u32, &str, Option<&str>)> {
-        self.database
-            .as_ref()
-            .map(|database| (database.version, database.path.as_str(), database.image.as_deref()))
-    }
-
-    /// How snapshots of its data, or of its database, are written.
-    #[must_use]
-    pub fn backup(&self) -> Option<&BackupSpec> {
-        self.data.as_ref().map(|data| &data.backup).or_else(|| self.database.as_ref()?.backup.as_ref())
-    }
-
-    /// Whether `new` runs another program, or the same one in another way. A job runs again then.
-    #[must_use]
-    pub fn changes_program(&self, new: &Self) -> bool {
-        let is_same_driver = match (&self.driver, &new.driver) {
-            (Driver::Docker(old), Driver::Docker(new)) => {
-                (&old.image, &old.volumes, &old.network, &old.ports, &old.options)
-                    == (&new.image, &new.volumes, &new.network, &new.ports, &new.options)
-            }
-            // The services are in the files.
-            (Driver::Compose(_), Driver::Compose(_)) => true,
-            (old, new) => old == new,
-        };
-        !is_same_driver
-            || self.exec != new.exec
-            || self.hooks != new.hooks
-            || (!new.reloads_files() && self.files != new.files)
-    }
-
-    /// Whether a process that was started by this specification can't take on `new`.
-    #[must_use]
-    pub fn changes_process(&self, new: &Self) -> bool {
-        // The resources of a unit or a project only choose its node.
-        let has_limits = matches!(self.driver, Driver::Exec | Driver::Docker(_));
-        self.changes_program(new)
-            || self.volume.is_some() != new.volume.is_some()
-            || self.server() != new.server()
-            || self.needs_restart_for_ports(new)
-            || self.changes_published_protocols(new)
-            || (has_limits && self.resources != new.resources)
-            || self.data_directory() != new.data_directory()
-            || self.recovery.isolation_grace_ms != new.recovery.isolation_grace_ms
-    }
-
     /// Whether exit code 0 ends an instance for good.
     #[must_use]
     pub const fn completes(&self) -> bool {
         !self.is_service() || self.recovery.restart_on_failure_only
     }
 
-    /// Whether its node must be chosen again, since the present one may not be fit for `new`.
-    #[must_use]
-    pub fn needs_new_place(&self, new: &Self) -> bool {
-        self.driver != new.driver
-            || self.volume.is_some() != new.volume.is_some()
-            || self.ports != new.ports
-            || self.resources != new.resources
-            || self.placement.require != new.placement.require
-    }
-
     /// Whether the next node gets ready before a planned move ends the present instance. Other replicas serve
     /// meanwhile.
     #[must_use]
-    pub const fn needs_preparation(&self) -> bool {
-        matches!(self.kind, Kind::Singleton) && (self.data.is_some() || self.driver.uses_containers())
+    pub fn needs_preparation(&self) -> bool {
+        matches!(self.kind, Kind::Singleton)
+            && (self.storage.has_snapshots() || self.driver.capabilities().uses_containers)
     }
 
     /// Whether its instances should run all the time, and not just to an end.
@@ -388,7 +285,7 @@ impl WorkloadSpec {
     #[must_use]
     pub fn drain_wait(&self, others_serve: bool) -> Duration {
         let is_listed = !self.ports.is_empty() || !self.addresses.is_empty();
-        let usual = if others_serve && is_listed && !self.runs_once() && self.database.is_none() {
+        let usual = if others_serve && is_listed && !self.runs_once() && !self.storage.has_servers() {
             DRAIN_WAIT_MS
         } else {
             0
@@ -400,7 +297,7 @@ impl WorkloadSpec {
     #[must_use]
     pub fn stops_within_ms(&self) -> u64 {
         let Hooks { pre_stop, post_stop, .. } = &self.hooks;
-        let data = if self.data.is_some() { TRANSFER_MS } else { 0 };
+        let data = if self.storage.has_snapshots() { TRANSFER_MS } else { 0 };
         let drain = u64::try_from(self.drain_wait(true).as_millis()).unwrap_or_default();
         drain + self.recovery.stop_timeout_ms + timeout_ms(pre_stop) + timeout_ms(post_stop) + data
     }
@@ -409,7 +306,8 @@ impl WorkloadSpec {
     #[must_use]
     pub fn prepares_within_ms(&self) -> u64 {
         let Hooks { pre_start, post_start, .. } = &self.hooks;
-        let transfers = u64::from(self.data.is_some()) + u64::from(self.driver.uses_containers());
+        let transfers =
+            u64::from(self.storage.has_snapshots()) + u64::from(self.driver.capabilities().uses_containers);
         timeout_ms(pre_start) + timeout_ms(post_start) + transfers * TRANSFER_MS
     }
 
@@ -451,54 +349,6 @@ pub enum Secret {
     Env(String),
     /// The secret of this name that the cluster stores. From feature level 4 on.
     Cluster(String),
-}
-
-/// What runs an instance.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Driver {
-    /// A process of the host.
-    #[default]
-    Exec,
-    /// A unit that is installed on the hosts.
-    Systemd { unit: String },
-    /// A container of a Docker engine, or of one with the same API.
-    Docker(DockerSpec),
-    /// The containers of a Compose project. From feature level 4 on.
-    Compose(Box<ComposeSpec>),
-}
-
-impl Driver {
-    #[must_use]
-    pub const fn uses_containers(&self) -> bool {
-        matches!(self, Self::Docker(_) | Self::Compose(_))
-    }
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DockerSpec {
-    pub image: String,
-    pub pull: Pull,
-    /// Each is the text of a `BindMount`.
-    pub volumes: Vec<String>,
-    /// The engine's usual network if it isn't set.
-    pub network: Option<String>,
-    /// The container's port for a named port of the host. Ports that aren't listed have the same number in both.
-    pub ports: BTreeMap<String, u16>,
-    /// The HEALTHCHECK of the image doesn't count. From feature level 3 on.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub ignore_healthcheck: bool,
-    /// From feature level 4 on.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub options: Box<ContainerOptions>,
-}
-
-/// When a node downloads an image.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Pull {
-    #[default]
-    Missing,
-    Always,
-    Never,
 }
 
 /// What an instance may use. 0: no limit.

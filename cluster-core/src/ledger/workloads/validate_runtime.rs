@@ -1,13 +1,13 @@
 //! Checks the parts of specifications that need feature level 2: drivers, resources, placement, schedules, updates,
 //! hooks and data.
 
-use super::spec::{BackupSpec, DockerSpec, Driver, Hook, KeepLonger, Kind, Secret, WorkloadSpec};
+use super::spec::{BackupSpec, Hook, KeepLonger, Kind, Secret, WorkloadSpec};
 use crate::{
     ledger::{
-        CheckSpec, compose, is_secret_name,
+        CheckSpec, is_secret_name,
         validate::{Checked, ensure},
     },
-    limits::{COMMAND_BYTES, CONDITION_BYTES, PORTS_MAX, REPLICAS_MAX, VALUE_BYTES, VOLUMES_MAX},
+    limits::{COMMAND_BYTES, CONDITION_BYTES, REPLICAS_MAX, VALUE_BYTES},
     text::catalogue::{general, rejections, secrets},
 };
 
@@ -15,22 +15,14 @@ const DAY_MS: u64 = 86_400_000;
 const KEPT_MAX: u32 = 10_000;
 
 /// A text that fits into a command line, a path or a request.
-pub(in crate::ledger) fn is_text(text: &str) -> bool {
+pub(crate) fn is_text(text: &str) -> bool {
     !text.is_empty() && text.len() <= VALUE_BYTES && !text.contains(char::is_control)
 }
 
 pub(in crate::ledger) fn check(spec: &WorkloadSpec) -> Checked {
     let name = &spec.name;
     let says = |what: &str| format!("workload {name}: {what}");
-    match &spec.driver {
-        Driver::Exec => {}
-        Driver::Systemd { unit } => {
-            let plain = is_text(unit) && !unit.contains(['/', ' ']) && unit.ends_with(".service");
-            ensure(plain, || says("its systemd unit must be a name that ends with .service"))?;
-        }
-        Driver::Docker(docker) => check_docker(name, docker)?,
-        Driver::Compose(project) => compose::validate_spec::check(spec, project)?,
-    }
+    spec.driver.validate(spec)?;
     ensure(spec.placement.require.len() <= CONDITION_BYTES, || says("placement.require is too long"))?;
     ensure((spec.kind == Kind::Cron) == spec.schedule.is_some(), || {
         says("a schedule belongs to the kind cron, and to no other")
@@ -74,7 +66,7 @@ pub(in crate::ledger) fn check(spec: &WorkloadSpec) -> Checked {
     {
         check_hook(name, hook)?;
     }
-    let Some(data) = &spec.data else { return Ok(()) };
+    let Some(data) = spec.storage.snapshots() else { return Ok(()) };
     ensure(matches!(spec.kind, Kind::Singleton | Kind::Replicas), || {
         says("only a singleton or replicas can have data that moves with them")
     })?;
@@ -107,16 +99,6 @@ pub(in crate::ledger) fn is_secret(secret: &Secret) -> bool {
         Secret::Env(name) => is_text(name) && !name.contains('='),
         Secret::Cluster(name) => is_secret_name(name),
     }
-}
-
-fn check_docker(name: &str, docker: &DockerSpec) -> Checked {
-    let volumes = docker.volumes.len() <= VOLUMES_MAX && docker.volumes.iter().all(|volume| is_text(volume));
-    let network = docker.network.iter().all(|network| is_text(network));
-    let ports = docker.ports.len() <= PORTS_MAX && docker.ports.values().all(|port| *port != 0);
-    ensure(is_text(&docker.image) && volumes && network && ports, || {
-        format!("workload {name}: its image, a volume, its network or a port of its container isn't usable")
-    })?;
-    ensure(docker.options.are_valid(), || rejections::INVALID_CONTAINER_OPTIONS.with(&[&name]))
 }
 
 pub(in crate::ledger) fn check_hook(name: &str, hook: &Hook) -> Checked {

@@ -47,7 +47,7 @@ impl Ledger {
                     workload.scheduled_through = entry.now;
                 }
                 self.workloads.insert(name.clone(), workload);
-                if spec.data.is_some() {
+                if spec.storage.has_snapshots() {
                     self.keep_at_directory(name);
                 }
             }
@@ -61,7 +61,7 @@ impl Ledger {
     }
 
     fn place_of_database(&self, name: &str) -> Option<VersionPlace> {
-        Some(self.workloads.get(name)?.spec.database.as_ref()?.place())
+        Some(self.workloads.get(name)?.spec.storage.servers()?.place())
     }
 
     /// Puts `spec` in the place of the version that asked for an upgrade. `failure`: why, unless an operator wants it.
@@ -87,7 +87,7 @@ impl Ledger {
 
     /// Adapts the slots to a new specification.
     fn settle_change(&mut self, entry: &Entry<'_>, name: &str) {
-        if self.workloads.get(name).is_some_and(|workload| workload.spec.data.is_none()) {
+        if self.workloads.get(name).is_some_and(|workload| !workload.spec.storage.has_snapshots()) {
             self.keep_at_directory(name);
         }
         self.fit_slots(entry, name);
@@ -314,12 +314,12 @@ impl Workload {
     /// begins again.
     fn restart_in_place(&mut self, entry: &Entry<'_>, old: &WorkloadSpec) {
         // The data is saved before it goes to another directory.
-        let path = |spec: &WorkloadSpec| spec.data.as_ref().map(|data| data.path.clone());
+        let path = |spec: &WorkloadSpec| spec.storage.snapshots().map(|data| data.path.clone());
         let keeps_path = !Feature::NewestData.is_in(entry.level) || path(old) == path(&self.spec);
         // An earlier change may still wait for the adoption or the give-back of a volume.
         let mut placements = self.slots.values().filter_map(|slot| slot.placement.as_ref());
-        let keeps_volume =
-            placements.all(|placed| self.spec_of(placed).volume.is_some() == self.spec.volume.is_some());
+        let keeps_volume = placements
+            .all(|placed| self.spec_of(placed).storage.has_volume() == self.spec.storage.has_volume());
         // The leader stops the instance only once the host has the new files and secrets, and it is the workload's turn.
         let is_prepared = |placed: &Placement| {
             let running = self.spec_of(placed);

@@ -45,8 +45,8 @@ fn each_kind_gets_its_lease() {
         (of_kind(Kind::Cron), LeaseKind::Long),
         (with_data(), LeaseKind::Long),
         (moves_after(0), LeaseKind::Short),
-        (with(of_kind(Kind::Replicas), |spec| spec.data = with_data().data), LeaseKind::Long),
-        (with(of_kind(Kind::Daemon), |spec| spec.data = with_data().data), LeaseKind::None),
+        (with(of_kind(Kind::Replicas), |spec| spec.storage = with_data().storage), LeaseKind::Long),
+        (with(of_kind(Kind::Daemon), |spec| spec.storage = with_data().storage), LeaseKind::None),
         (with(of_kind(Kind::Replicas), |spec| spec.recovery.keep_on_isolation = false), LeaseKind::Short),
         (with(with_data(), |spec| spec.recovery.move_after = MoveAfter::ConfirmedOff), LeaseKind::None),
     ] {

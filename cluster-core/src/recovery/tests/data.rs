@@ -7,7 +7,7 @@ use super::super::{
 use crate::{
     ledger::{
         Action, BackupSpec, DataSpec, DockerSpec, Driver, Exit, KeepLonger, Kind, NodeProfile, Readiness,
-        Report, Restore, Restoring, Slot, Snapshot, WorkloadSpec,
+        Report, Restore, Restoring, Slot, Snapshot, Storage, WorkloadSpec,
     },
     text::ToText,
     time::WallTime,
@@ -24,7 +24,11 @@ pub(crate) fn with_data() -> WorkloadSpec {
         keep_longer: KeepLonger::default(),
     };
     WorkloadSpec {
-        data: Some(DataSpec { path: "/srv/db".to_owned(), backup, may_lose_ms: None }),
+        storage: Storage::Snapshots(Box::new(DataSpec {
+            path: "/srv/db".to_owned(),
+            backup,
+            may_lose_ms: None,
+        })),
         ..singleton("db")
     }
 }
@@ -156,7 +160,7 @@ fn an_old_snapshot_causes_an_alert_until_there_is_a_new_one() {
 fn a_ledger_without_a_new_backup_causes_an_alert_until_there_is_one() {
     let mut play = Play::new(&[""]);
     play.channels(&["pager"]);
-    let spec = with_data().data.unwrap().backup;
+    let spec = with_data().storage.backup().unwrap().clone();
     play.commit(Body::LedgerBackupSet { backup: Some(spec) });
     play.run(115_000);
     assert_eq!(play.count("alert LedgerBackupOverdue"), 0);
@@ -208,11 +212,8 @@ fn a_change_that_the_next_node_cant_run_stops_nothing() {
 #[test]
 fn a_change_to_an_unknown_unit_stops_nothing() {
     for kind in [Kind::Singleton, Kind::Daemon] {
-        let unit = |name: &str| WorkloadSpec {
-            kind,
-            driver: Driver::Systemd { unit: name.to_owned() },
-            ..singleton("db")
-        };
+        let unit =
+            |name: &str| WorkloadSpec { kind, driver: Driver::of_unit(name.to_owned()), ..singleton("db") };
         let mut play = Play::new(&[""; 2]);
         let profiles = |play: &mut Play, change: fn(&mut NodeProfile)| {
             play.ledger.nodes.values_mut().for_each(|node| change(&mut node.profile));
@@ -250,10 +251,8 @@ fn replicas_of_a_unit_run_on_different_nodes_and_first_where_it_runs_already() {
         let profile = &mut play.ledger.nodes.get_mut(&NodeId(node)).unwrap().profile;
         profile.units.insert("web.service".to_owned(), runs);
     }
-    let web = |count| WorkloadSpec {
-        driver: Driver::Systemd { unit: "web.service".to_owned() },
-        ..replicas("web", count)
-    };
+    let web =
+        |count| WorkloadSpec { driver: Driver::of_unit("web.service".to_owned()), ..replicas("web", count) };
     let nodes = |play: &Play| (0..4).filter_map(|index| play.node_of("web", index)).collect::<BTreeSet<_>>();
     play.apply(vec![web(2)]);
     play.run(1_000);
@@ -268,7 +267,7 @@ fn replicas_of_a_unit_run_on_different_nodes_and_first_where_it_runs_already() {
 /// Units that run without Holdfast: where the only one runs is the data.
 #[test]
 fn a_unit_starts_first_where_it_runs_already() {
-    let unit = || Driver::Systemd { unit: "db.service".to_owned() };
+    let unit = || Driver::of_unit("db.service".to_owned());
     let examined = |play: &mut Play, node: u64, runs: bool| {
         let profile = &mut play.ledger.nodes.get_mut(&NodeId(node)).unwrap().profile;
         profile.units.insert("db.service".to_owned(), runs);

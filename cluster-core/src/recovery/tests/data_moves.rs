@@ -59,7 +59,7 @@ fn data_is_saved_before_it_goes_to_another_directory() {
     let (mut play, host) = database(with_data());
     play.run(MINUTE);
     let mut spec = with_data();
-    spec.data.as_mut().unwrap().path = "/srv/other".to_owned();
+    spec.storage.snapshots_mut().unwrap().path = "/srv/other".to_owned();
     play.store_fails = true;
     play.apply(vec![spec.clone()]);
     play.run(MINUTE);

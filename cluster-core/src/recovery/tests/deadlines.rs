@@ -48,7 +48,7 @@ fn an_unconfirmed_start_moves_all_work_of_the_node() {
     assert!(shop.node != deaf && shop.state == InstanceState::Running);
     assert!((0..7).all(|index| play.node_of("base", index).is_some_and(|node| node != deaf)));
     assert!(play.count("safe") == 1, "nothing moved before the old lease was over: {:?}", play.trace);
-    let why = &play.ledger.nodes[&deaf].death.as_ref().expect("lost").evidence[0];
+    let why = &play.ledger.nodes[&deaf].death.as_ref().expect("lost").evidence.sentences()[0];
     assert!(why.starts_with("n7 hasn't begun to start shop within 15 s"), "{why}");
 }
 

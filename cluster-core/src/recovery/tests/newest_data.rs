@@ -174,8 +174,7 @@ fn a_host_that_is_only_off_isnt_lost_sooner() {
 
 #[test]
 fn replicas_never_share_a_data_directory() {
-    let data = with_data().data;
-    let mut spec = WorkloadSpec { data, ..replicas("db", 3) };
+    let mut spec = WorkloadSpec { storage: with_data().storage, ..replicas("db", 3) };
     spec.recovery.move_after = MoveAfter::Lost(0);
     let mut play = Play::new(&[""; 3]);
     play.apply(vec![spec]);
@@ -261,7 +260,7 @@ fn a_host_whose_agent_is_away_isnt_lost() {
 #[test]
 fn a_limit_of_zero_always_waits() {
     let mut spec = moves_after(0);
-    spec.data.as_mut().unwrap().may_lose_ms = Some(0);
+    spec.storage.snapshots_mut().unwrap().may_lose_ms = Some(0);
     let (mut play, host) = database(spec);
     play.silence(&host);
     play.declare_last_seen(5_000, &host);

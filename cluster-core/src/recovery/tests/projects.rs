@@ -3,7 +3,7 @@
 use super::{super::harness::Play, data::with_data};
 use crate::ledger::{
     Body, ComposeSpec, Driver, FileSource, FileSpec, Kind, PinnedImage, Placement, Reload, Reply, Report,
-    ServiceState, ServiceStatus, WorkloadSpec,
+    ServiceState, ServiceStatus, Storage, WorkloadSpec,
 };
 
 fn project(content: &str, ports: &[(&str, u16)]) -> WorkloadSpec {
@@ -84,7 +84,7 @@ fn a_project_is_a_singleton_with_data_and_services() {
     let valid = project("one", &[]);
     for spec in [
         WorkloadSpec { kind: Kind::Replicas, replicas: 2, ..valid.clone() },
-        WorkloadSpec { data: None, ..valid.clone() },
+        WorkloadSpec { storage: Storage::None, ..valid.clone() },
         WorkloadSpec { driver: Driver::Compose(Box::default()), ..valid },
     ] {
         let reply = Play::new(&[""; 3])

@@ -34,7 +34,7 @@ pub(super) fn regular(ledger: &Ledger, node: NodeId, began: WallTime, now: WallT
         let placement = slot.placement.as_ref().filter(|placement| placement.node == node)?;
         let newest = slot.backup.as_ref().and_then(|backup| backup.newest.as_ref());
         let known = newest.map(|newest| newest.taken_at).or(placement.started_at)?;
-        let age_ms = now.since_ms(known).checked_rem(workload.spec.backup()?.every_ms)?;
+        let age_ms = now.since_ms(known).checked_rem(workload.spec.storage.backup()?.every_ms)?;
         let taken_at = WallTime(now.0 - age_ms);
         let report = Report::BackedUp { newest: snapshot(ledger, node, taken_at), order: None };
         (taken_at > began.max(known)).then(|| reported(workload, index, placement, report))

@@ -24,7 +24,7 @@ fn running(specs: Vec<WorkloadSpec>) -> Play {
     let mut play = Play::new(&[""; 3]);
     play.apply(specs);
     play.run(MINUTE + 1_000);
-    if play.ledger.workloads["db"].spec.data.is_some() {
+    if play.ledger.workloads["db"].spec.storage.has_snapshots() {
         back_up(&mut play, "first");
     }
     play.run(10_000);

@@ -62,7 +62,7 @@ impl ApiView<'_> {
     pub(super) fn link_warnings(&self) -> BTreeSet<Text> {
         let mut warnings = BTreeSet::new();
         let workloads = self.ledger.workloads.marked(cluster_core::ledger::Mark::Data);
-        for (name, workload) in workloads.filter(|(_, workload)| workload.spec.data.is_some()) {
+        for (name, workload) in workloads.filter(|(_, workload)| workload.spec.storage.has_snapshots()) {
             let backups = workload.slots.values().filter_map(|slot| slot.backup.as_ref());
             for DataLink { path, target } in backups.flat_map(|backup| &backup.links) {
                 warnings.insert(status::DATA_LINK.with(&[&name, &path, &target]));

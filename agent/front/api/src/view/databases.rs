@@ -59,7 +59,7 @@ impl ApiView<'_> {
                 .and_then(|usage| Some(volume.usable_bytes()).filter(|usable| *usable > usage.size_bytes)),
             transferring: volume.is_adopting()
                 || volume.is_moving()
-                || volume.service()?.spec.volume.is_none(),
+                || !volume.service()?.spec.storage.has_volume(),
             damaged_nodes: integrity.damaged.keys().map(|node| self.ledger.node_name(*node)).collect(),
             undecided_blocks: integrity.undecided_blocks,
             affected_files: integrity.files.clone(),

@@ -123,7 +123,7 @@ impl ApiView<'_> {
     /// Whether a drill has made the dead node silent.
     fn is_drilled(&self, name: &str) -> bool {
         let death = self.ledger.node_by_name(name).and_then(|(_, node)| node.death.as_ref());
-        death.is_some_and(DeathRecord::is_drill)
+        death.is_some_and(|death| death.evidence.is_drill())
     }
 
     /// Whether certificates or clocks keep this agent from reaching the node.

@@ -135,7 +135,7 @@ impl ApiView<'_> {
         workload.wants(index)
             && slot.is_none_or(|slot| !slot.idle)
             && node.is_none_or(|node| {
-                is_candidate(node) || (workload.spec.database.is_some() && !node.scheduling.is_drained())
+                is_candidate(node) || (workload.spec.storage.has_servers() && !node.scheduling.is_drained())
             })
             && !self.is_excluded(workload, index)
     }

@@ -25,7 +25,7 @@ pub fn has_only_archive(ledger: &Ledger, name: &str) -> bool {
 pub fn check_encryption(ledger: &Ledger, spec: &WorkloadSpec) -> Result<(), Status> {
     let changes_it = || {
         let known = Database::named(ledger, &spec.name)?;
-        let (old, new) = (known.spec.archive.as_ref()?, spec.database.as_ref()?.archive.as_ref()?);
+        let (old, new) = (known.spec.archive.as_ref()?, spec.storage.servers()?.archive.as_ref()?);
         let works = known.archive_content().is_some() && known.archive_problem().is_none();
         Some(works && old.to == new.to && old.password.is_some() != new.password.is_some())
     };

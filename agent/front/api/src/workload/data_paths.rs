@@ -41,17 +41,17 @@ pub fn check(ledger: &Ledger, specs: &[WorkloadSpec]) -> Result<(), Status> {
     Ok(())
 }
 
-const fn is_replicated(spec: &WorkloadSpec) -> bool {
-    spec.database.is_some() || spec.volume.is_some()
+fn is_replicated(spec: &WorkloadSpec) -> bool {
+    spec.storage.is_replicated()
 }
 
 fn path_of(spec: &WorkloadSpec) -> Option<&str> {
-    let of_database = spec.database.as_ref().map(|database| database.path.as_str());
+    let of_database = spec.storage.servers().map(|database| database.path.as_str());
     of_database.or(spec.data_directory())
 }
 
 fn directories(spec: &WorkloadSpec) -> impl Iterator<Item = PathBuf> {
-    let beside = spec.database.as_ref().map(|database| PathBuf::from(format!("{}.holdfast", database.path)));
+    let beside = spec.storage.servers().map(|database| PathBuf::from(format!("{}.holdfast", database.path)));
     path_of(spec).map(PathBuf::from).into_iter().chain(beside)
 }
 
@@ -65,11 +65,12 @@ fn collide(one: &WorkloadSpec, other: &WorkloadSpec) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cluster_core::ledger::{DatabaseSpec, Kind};
+    use cluster_core::ledger::{DatabaseSpec, Kind, Storage};
 
     fn database(name: &str, path: &str, hosts: &str) -> WorkloadSpec {
         let mut spec = WorkloadSpec::new(name, Kind::Replicas, &[]);
-        spec.database = Some(Box::new(DatabaseSpec { path: path.to_owned(), ..DatabaseSpec::default() }));
+        spec.storage =
+            Storage::Postgresql(Box::new(DatabaseSpec { path: path.to_owned(), ..DatabaseSpec::default() }));
         spec.placement.require = hosts.to_owned();
         spec
     }

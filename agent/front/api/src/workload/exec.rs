@@ -75,7 +75,7 @@ fn until_error(
 
 fn locate(ledger: &Ledger, start: &v1::ExecStart) -> Result<Place, Status> {
     let (name, workload) = (&start.name, known(ledger, &start.name)?);
-    if !workload.spec.driver.uses_containers() {
+    if !workload.spec.driver.capabilities().uses_containers {
         return Err(errors::status(
             Code::FailedPrecondition,
             "NO_CONTAINER",

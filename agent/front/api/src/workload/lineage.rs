@@ -112,7 +112,7 @@ pub fn check_apply(ledger: &Ledger, specs: &[WorkloadSpec], replaces_data: bool)
     }
     // Only the client knows what it replaces in a known Compose project, or by what it copies in.
     let is_judged_by_client = |spec: &WorkloadSpec| {
-        let begins_empty = spec.volume.as_ref().is_some_and(|volume| volume.from.is_none());
+        let begins_empty = spec.storage.volume().is_some_and(|volume| volume.from.is_none());
         let is_known = ledger.workloads.contains_key(&spec.name)
             || ledger.ended_volumes.iter().any(|ended| ended.service == spec.name);
         spec.compose().is_some() && (is_known || !begins_empty)

@@ -206,7 +206,7 @@ impl WorkloadService for WorkloadApi {
                 let live = self.0.live();
                 // For a database the ledger names the right command.
                 let is_database = |ledger: &cluster_core::ledger::Ledger| {
-                    ledger.workloads.get(&name).is_some_and(|found| found.spec.database.is_some())
+                    ledger.workloads.get(&name).is_some_and(|found| found.spec.storage.has_servers())
                 };
                 self.0.backend.read(|ledger| {
                     if is_database(ledger) {

@@ -49,7 +49,7 @@ pub fn check(
     to: Option<NodeId>,
 ) -> Result<(), Status> {
     let Some(workload) = ledger.workloads.get(name) else { return Err(errors::workload_not_found(name)) };
-    if workload.spec.volume.is_some() {
+    if workload.spec.storage.has_volume() {
         // The ledger checks which copies can take over.
         return Ok(());
     }

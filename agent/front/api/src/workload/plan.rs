@@ -6,8 +6,8 @@ use cluster_core::{
     database::volume::Volume,
     ids::{LogId, NodeId, RequestId},
     ledger::{
-        Body, Command, Driver, Feature, Kind, Ledger, Node, NodeState, Placement, Reply, Role, Slot,
-        VolumeSpec, WorkloadSpec, service_of_volume,
+        Body, Command, Feature, Kind, Ledger, Node, NodeState, Placement, Reply, Role, Slot, VolumeSpec,
+        WorkloadSpec, service_of_volume,
     },
     recovery::{
         self, Heard, LiveView, RecoveryView,
@@ -99,7 +99,7 @@ pub fn add_warnings(ledger: &Ledger, planned: &mut [v1::PlannedChange]) {
             let note = "it was deleted with data.copies, and starts without the data in those images; delete it and apply it with copies to use them";
             change.notes.push(note.to_owned());
         }
-        if hosts == 2 && (workload.spec.database.is_some() || workload.spec.volume.is_some()) {
+        if hosts == 2 && workload.spec.storage.is_replicated() {
             let note = "with two hosts, the loss of either stops all writes until `holdfast raft recover`: add a third host, or a witness";
             change.notes.push(note.to_owned());
         }
@@ -220,11 +220,8 @@ fn add_nodes(view: &RecoveryView<'_>, places: &mut Places, change: &mut v1::Plan
             // The notes have the causes already.
             Some(Err(_)) if change.cannot_start => change.nodes.push(String::new()),
             Some(Err(why)) if why.is_unexamined() => {
-                let awaited = if matches!(workload.spec.driver, Driver::Systemd { .. }) {
-                    "looked for its unit"
-                } else {
-                    "its files"
-                };
+                let awaited =
+                    if workload.spec.driver.unit().is_some() { "looked for its unit" } else { "its files" };
                 change.nodes.push(String::new());
                 change.notes.push(format!("index {index} starts once the nodes have {awaited}"));
             }

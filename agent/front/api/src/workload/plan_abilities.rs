@@ -102,7 +102,7 @@ mod tests {
     #[test]
     fn a_dry_run_fails_only_if_every_host_is_known_to_be_unable() {
         for kind in [Kind::Singleton, Kind::Daemon] {
-            let driver = Driver::Systemd { unit: "web.service".into() };
+            let driver = Driver::of_unit("web.service".into());
             let unit = WorkloadSpec { driver, ..WorkloadSpec::new("web", kind, &[]) };
             let mut stage = TestCluster::founded();
             lack(&mut stage, 3, &Weakness::Pause.key());

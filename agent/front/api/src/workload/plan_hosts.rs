@@ -11,7 +11,7 @@ use crate::{
 use cluster_core::{
     database::{Database, volume::last_node_of},
     ids::NodeId,
-    ledger::{Driver, Hooks, Ledger, NodeState, WorkloadSpec},
+    ledger::{Hooks, Ledger, NodeState, WorkloadSpec},
     recovery::{placement::is_candidate, places::fulfils},
     time::span_of,
 };
@@ -43,11 +43,11 @@ pub async fn examine(api: &Api, specs: Vec<WorkloadSpec>) -> Result<Vec<v1::Star
 }
 
 fn time_for(specs: &[WorkloadSpec]) -> Duration {
-    if specs.iter().any(|spec| spec.database.is_some()) { DATABASE_WITHIN } else { ANSWER_WITHIN }
+    if specs.iter().any(|spec| spec.storage.has_servers()) { DATABASE_WITHIN } else { ANSWER_WITHIN }
 }
 
 fn adopted_from(spec: &WorkloadSpec) -> Option<&str> {
-    spec.database.as_ref()?.from.as_deref()
+    spec.storage.servers()?.from.as_deref()
 }
 
 /// Takes `from` out of a database that has had a primary, where it means nothing any more. A volume gets the node on
@@ -56,11 +56,11 @@ fn without_past_adoption(ledger: &Ledger, spec: &WorkloadSpec) -> WorkloadSpec {
     let mut spec = spec.clone();
     let has_begun = Database::named(ledger, &spec.name)
         .is_some_and(|known| known.roles.primary.is_some() || known.roles.system.is_some());
-    if let Some(database) = spec.database.as_mut().filter(|_| has_begun) {
+    if let Some(database) = spec.storage.postgresql_mut().filter(|_| has_begun) {
         database.from = None;
     }
     if let Some((volume, node)) =
-        spec.volume.as_mut().zip(ledger.workloads.get(&spec.name).and_then(last_node_of))
+        spec.storage.volume_mut().zip(ledger.workloads.get(&spec.name).and_then(last_node_of))
     {
         volume.from = Some(ledger.node_name(node));
     }
@@ -136,7 +136,7 @@ impl Check {
     /// `None`: the change needs nothing new, or is an adoption.
     fn of(ledger: &Ledger, spec: &WorkloadSpec) -> Option<Self> {
         let mut spec = without_past_adoption(ledger, spec);
-        let new = spec.database.as_mut().filter(|new| new.from.is_none())?;
+        let new = spec.storage.postgresql_mut().filter(|new| new.from.is_none())?;
         let Some(known) = Database::named(ledger, &spec.name) else {
             let has_needs = new.archive.is_some() || new.origin.is_some() || !new.logins.is_empty();
             let nodes = nodes_for(ledger, &spec, &v1::PlannedChange::default());
@@ -208,7 +208,7 @@ async fn add_problems_within(
 }
 
 fn needs_host(spec: &WorkloadSpec) -> bool {
-    spec.driver == Driver::Exec
+    spec.driver.capabilities().runs_host_command
         || spec.hooks != Hooks::default()
         || !spec.exec.secrets.is_empty()
         || !spec.files.is_empty()

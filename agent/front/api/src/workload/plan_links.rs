@@ -14,7 +14,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
 pub async fn add_warnings(api: &Api, call: &Call, specs: &[WorkloadSpec], changes: &mut [v1::PlannedChange]) {
     let mut questions: BTreeMap<NodeId, Vec<WorkloadSpec>> = BTreeMap::new();
-    for spec in specs.iter().filter(|spec| spec.data.is_some()) {
+    for spec in specs.iter().filter(|spec| spec.storage.has_snapshots()) {
         let Some(change) = changes.iter().find(|change| change.workload == spec.name) else { continue };
         for node in api.backend.read(|ledger| nodes_for(ledger, spec, change)) {
             questions.entry(node).or_default().push(without_values(spec));

@@ -8,7 +8,7 @@ use cluster_core::{
 use holdfast_common::limits::SPECS_PER_APPLY;
 use holdfast_config::{check_schedule, workload::message::from_wire};
 use holdfast_proto::v1;
-use holdfast_workload::units::{placed_units, unit_of};
+use holdfast_workload::units::placed_units;
 use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;
 
@@ -43,21 +43,21 @@ fn workload(spec: v1::WorkloadSpec) -> Result<WorkloadSpec, Status> {
 /// Two workloads can't run one unit of systemd: each would stop that of the other.
 pub fn check_units(ledger: &Ledger, specs: &[WorkloadSpec]) -> Result<(), Status> {
     // The usual case. Only the others are worth a look at all workloads.
-    if specs.iter().all(|spec| unit_of(spec).is_none()) {
+    if specs.iter().all(|spec| spec.driver.unit().is_none()) {
         return Ok(());
     }
     let mut owners: BTreeMap<&str, &str> = BTreeMap::new();
     for (name, workload) in &ledger.workloads {
         let stays = !workload.deleted && specs.iter().all(|spec| spec.name != *name);
-        let named = unit_of(&workload.spec).filter(|_| stays);
+        let named = workload.spec.driver.unit().filter(|_| stays);
         // A change that fails is taken back.
         let before = workload.update.filter(|_| stays && workload.good_version != 0);
-        let before = before.and_then(|_| unit_of(workload.spec_at(workload.good_version)));
+        let before = before.and_then(|_| workload.spec_at(workload.good_version).driver.unit());
         let units = placed_units(workload).chain(named).chain(before);
         owners.extend(units.map(|unit| (unit, name.as_str())));
     }
     for spec in specs {
-        let Some(unit) = unit_of(spec) else { continue };
+        let Some(unit) = spec.driver.unit() else { continue };
         let name = spec.name.as_str();
         if let Some(owner) = owners.insert(unit, name).filter(|owner| *owner != name) {
             let text = format!(
@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn a_unit_belongs_to_one_workload() {
         let spec = |name: &str, unit: &str| WorkloadSpec {
-            driver: Driver::Systemd { unit: unit.to_owned() },
+            driver: Driver::of_unit(unit.to_owned()),
             ..WorkloadSpec::new(name, Kind::Singleton, &[])
         };
         let mut stage = TestCluster::founded();

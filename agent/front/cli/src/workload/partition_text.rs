@@ -12,7 +12,7 @@ const NODES_NAMED: usize = 5;
 
 /// An older agent sends no `handling`.
 pub fn describe(spec: &WorkloadSpec, handling: Option<&PartitionHandling>) -> String {
-    if spec.database.is_some() {
+    if spec.storage.has_servers() {
         return format!(
             "the primary {}; a standby takes over, and standbys run on",
             at_expiry(spec, handling)

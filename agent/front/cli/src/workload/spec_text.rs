@@ -2,7 +2,7 @@
 
 use super::partition_text;
 use crate::text::{count, or_dash, span, word};
-use cluster_core::ledger::{self, Driver};
+use cluster_core::ledger::{self};
 use holdfast_proto::v1::{
     AddressSpec, CheckFailureAction, DockerSpec, PartitionHandling, RecoverySpec, StepAction, WorkloadKind,
     WorkloadSpec, file_spec, secret_source::Source,
@@ -224,12 +224,7 @@ fn job_recovery(spec: &WorkloadSpec, recovery: &RecoverySpec) -> String {
 fn how_it_stops(spec: &ledger::WorkloadSpec) -> String {
     let recovery = &spec.recovery;
     // What the workload doesn't set is up to this.
-    let source = match spec.driver {
-        Driver::Exec => None,
-        Driver::Systemd { .. } => Some("unit"),
-        Driver::Docker(_) => Some("image"),
-        Driver::Compose(_) => Some("service"),
-    };
+    let source = spec.driver.capabilities().stop_defaults;
     let signal = match (recovery.stop_signal, source) {
         (None, Some(source)) => format!("the {source}'s signal"),
         (signal, _) => signal.unwrap_or_default().name().to_owned(),

@@ -2,18 +2,18 @@
 //!
 //! They refuse nothing: a host may have a program with any name.
 
-use cluster_core::ledger::{Driver, Probe, WorkloadSpec};
+use cluster_core::ledger::{Probe, WorkloadSpec};
 use holdfast_command_check::command;
 
 /// Each warning begins with its key.
 pub fn of(spec: &WorkloadSpec) -> Vec<String> {
     let own = &spec.exec.command;
-    let mut found = vec![match spec.driver {
-        Driver::Exec => ("exec.command".to_owned(), command::mistake(own).or_else(|| in_background(spec))),
+    let mut found = vec![match spec.driver.capabilities().runs_host_command {
+        true => ("exec.command".to_owned(), command::mistake(own).or_else(|| in_background(spec))),
         // The image's entry point may read the first word.
-        _ => ("docker.command".to_owned(), command::argument_mistake(own)),
+        false => ("docker.command".to_owned(), command::argument_mistake(own)),
     }];
-    let (hooks, backup) = (&spec.hooks, spec.data.as_ref().map(|data| &data.backup));
+    let (hooks, backup) = (&spec.hooks, spec.storage.snapshots().map(|data| &data.backup));
     for (key, hook) in [
         ("hooks.pre_start", hooks.pre_start.as_ref()),
         ("hooks.post_start", hooks.post_start.as_ref()),

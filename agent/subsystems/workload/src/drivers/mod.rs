@@ -2,27 +2,25 @@
 //! a unit, the child is a client process that the engine or systemd works for, and the guard also kills the control
 //! group of the service.
 
-mod containers;
+mod compose;
+mod docker;
+mod engine;
+mod exec;
+mod systemd;
 
-pub use containers::image_settings;
+pub use engine::image_settings;
 
-use crate::{abilities::Abilities, units};
+use crate::{abilities::Abilities, exec_check::Runner};
 use cluster_core::{
-    ids::{InstanceId, LeaseEpoch, NodeId},
-    ledger::{
-        DATABASE_PORT, Driver, Hook, Resources, Restoring, VOLUME_PORT, WorkloadSpec, service_of_volume,
-    },
-    text::{
-        Text,
-        catalogue::{checks, compose, starts},
-    },
+    driver::exec::Process,
+    ids::{InstanceId, NodeId},
+    ledger::{Driver, Hook, ReloadSpec, Resources, Restoring, StopSignal, WorkloadSpec},
+    text::Text,
 };
-use holdfast_database::protocol;
 use holdfast_guard::{
     client_files::{ClientFiles, UNLIMITED_MS},
     spec::{GuardSpec, Step, Steps},
 };
-use holdfast_systemd::Permission;
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
@@ -54,29 +52,54 @@ impl DriverHost {
     }
 }
 
-/// Whether it is known by now if this host has what the workload needs.
-#[must_use]
-pub fn is_examined(spec: &WorkloadSpec, abilities: &Abilities) -> bool {
-    let lacks = |what: &str| abilities.lacks.contains_key(what);
-    match &spec.driver {
-        Driver::Exec => true,
-        Driver::Docker(_) | Driver::Compose(_) => abilities.docker.is_some() || lacks("docker"),
-        Driver::Systemd { unit } => {
-            abilities.units.contains_key(unit) || lacks("systemd") || lacks(&format!("systemd:{unit}"))
-        }
+/// An instance that is about to start.
+#[derive(Clone, Copy)]
+pub struct Launch<'l> {
+    pub spec: &'l WorkloadSpec,
+    pub ports: &'l BTreeMap<String, u16>,
+    pub host: &'l DriverHost,
+}
+
+/// How a service is told to read its files.
+pub enum Notification<'d> {
+    CommandOnHost,
+    CommandInside,
+    SignalToProcess(StopSignal),
+    SignalToContainer(StopSignal),
+    /// Without a signal, systemd reloads the unit.
+    Unit(&'d str, Option<StopSignal>),
+    OrderToClient,
+}
+
+/// How a driver acts on this host. `cluster_core::driver` has what the cluster knows of it.
+pub trait Runtime {
+    /// Whether it is known by now if this host has what the workload needs.
+    fn is_examined(&self, abilities: &Abilities) -> bool;
+
+    /// Sets what the guard runs. Returns a step that precedes the restore of the data, such as a download.
+    ///
+    /// # Errors
+    /// A sentence: why the instance can't run on this host.
+    fn complete(&self, guard: &mut GuardSpec, launch: &Launch<'_>) -> Result<Option<Step>, Text>;
+
+    /// Where the commands of health checks run.
+    fn runner(&self) -> Runner;
+
+    fn notification(&self, method: &ReloadSpec) -> Notification<'_>;
+
+    /// What a host downloads before it gets the workload.
+    fn images(&self) -> Option<holdfast_docker::Settings> {
+        None
     }
 }
 
-/// What an instance waits for until it is ready. `None` if only the checks of its file can tell, and for jobs.
 #[must_use]
-pub fn waits_for(spec: &WorkloadSpec) -> Option<Text> {
-    match &spec.driver {
-        Driver::Docker(_) if spec.is_service() => Some(checks::WAITS_FOR_CONTAINER.text()),
-        Driver::Compose(_) => Some(compose::WAITS_FOR_SERVICES.text()),
-        Driver::Systemd { unit } if spec.is_service() => Some(holdfast_systemd::waits_for(unit)),
-        // A copy may take hours to catch up, and the roles of the volume show that.
-        _ if spec.is_volume() => None,
-        _ => spec.database.as_ref().map(|_| checks::WAITS_FOR_ROLE.text()),
+pub fn runtime(driver: &Driver) -> &dyn Runtime {
+    match driver {
+        Driver::Exec => &Process,
+        Driver::Systemd(unit) => unit,
+        Driver::Docker(container) => container,
+        Driver::Compose(project) => &**project,
     }
 }
 
@@ -94,21 +117,10 @@ pub fn complete(
 ) -> Result<(), Text> {
     guard.steps = steps(spec);
     guard.volume = spec
-        .volume
-        .as_ref()
+        .storage
+        .volume()
         .map(|volume| holdfast_volume::RunDirectory::of(host.node, &spec.name).mount_at(&volume.path));
-    let mut prepare = Vec::new();
-    match &spec.driver {
-        Driver::Exec if spec.is_volume() => volume_server(guard, spec, ports, host)?,
-        Driver::Exec => database(guard, spec, ports, host)?,
-        Driver::Docker(docker) => prepare.push(containers::single(guard, spec, docker, ports, host)?),
-        // It writes to the data, so it comes after a restore.
-        Driver::Compose(_) => {
-            let step = containers::project(guard, spec, ports, host)?;
-            guard.steps.before_start.insert(0, step);
-        }
-        Driver::Systemd { unit } => systemd(guard, spec, unit, host)?,
-    }
+    let mut prepare = Vec::from_iter(runtime(&spec.driver).complete(guard, &Launch { spec, ports, host })?);
     if let Some(data) = data {
         let data = holdfast_backup::Settings {
             generation: guard.generation,
@@ -116,7 +128,7 @@ pub fn complete(
             ..data.clone()
         };
         let (command, snapshot) = match restore {
-            None if spec.volume.is_some() => ("keep-volume", None),
+            None if spec.storage.has_volume() => ("keep-volume", None),
             None => ("restore-if-needed", None),
             Some(Restoring::Newest) => ("restore", None),
             Some(Restoring::Keep) => ("keep", None),
@@ -125,7 +137,7 @@ pub fn complete(
         prepare.push(data_step("restore", command, snapshot, &data, spec, host));
         let save = data_step("backup", "last-backup", None, &data, spec, host);
         // A volume moves without a snapshot.
-        if spec.volume.is_none() {
+        if !spec.storage.has_volume() {
             // The workload must be stopped for a last snapshot, and after a crash it would replace a good one.
             guard.steps.after_stop.push(Step { only_if_asked: true, ..save });
         }
@@ -163,75 +175,6 @@ fn own_step(name: &str, arguments: &[&str], exe: &Path) -> Step {
         privileged: true,
         ..Step::default()
     }
-}
-
-fn systemd(guard: &mut GuardSpec, spec: &WorkloadSpec, unit: &str, host: &DriverHost) -> Result<(), Text> {
-    let Some(path) = host.abilities.units.get(unit) else {
-        return Err(starts::UNIT_NOT_FOUND_YET.with(&[&unit]));
-    };
-    let settings = holdfast_systemd::Settings {
-        unit: unit.to_owned(),
-        stop_timeout_ms: spec.recovery.stop_timeout_ms,
-        files: client_files(guard.instance, spec),
-        permission: Permission {
-            guards: host.guards.clone(),
-            epoch: guard.epoch,
-            boot: guard.boot,
-            lease_ms: guard.lease_ms,
-            unleased: (guard.epoch == LeaseEpoch::NONE).then_some(guard.instance),
-            pauses: guard.pauses_without().map(|_| guard.instance),
-        },
-        adopt: units::may_adopt(spec) && !host.has_new_files,
-        bus: None,
-    };
-    let text = serde_json::to_string(&settings).map_err(|error| error.to_string())?;
-    run_client(guard, host, holdfast_systemd::CLIENT_COMMAND, holdfast_systemd::ENVIRONMENT, text);
-    guard.outside = vec![path.clone()];
-    Ok(())
-}
-
-/// Does nothing unless the workload is a database.
-fn database(
-    guard: &mut GuardSpec,
-    spec: &WorkloadSpec,
-    ports: &BTreeMap<String, u16>,
-    host: &DriverHost,
-) -> Result<(), Text> {
-    let Some(database) = &spec.database else { return Ok(()) };
-    let port = ports.get(DATABASE_PORT).copied().ok_or("it has no port")?;
-    let settings = protocol::Settings {
-        socket: client_files(guard.instance, spec).ok_or("/run/holdfast can't be written")?.socket(),
-        engine: host.abilities.docker.as_ref().map(|engine| engine.socket.clone()),
-        ..protocol::Settings::of(&spec.name, database, port, &host.guards)
-    };
-    guard.command = vec![host.exe.display().to_string(), protocol::COMMAND.to_owned()];
-    guard.env.insert(
-        protocol::VARIABLE.to_owned(),
-        serde_json::to_string(&settings).map_err(|error| error.to_string())?,
-    );
-    (guard.asks_for_lease, guard.freeze_for_ms) = (true, spec.freeze_for_ms());
-    Ok(())
-}
-
-fn volume_server(
-    guard: &mut GuardSpec,
-    spec: &WorkloadSpec,
-    ports: &BTreeMap<String, u16>,
-    host: &DriverHost,
-) -> Result<(), Text> {
-    let settings = holdfast_volume::Settings {
-        service: service_of_volume(&spec.name).ok_or("it belongs to no service")?.to_owned(),
-        node: host.node,
-        images: host.images(),
-        port: ports.get(VOLUME_PORT).copied().ok_or("it has no port")?,
-        socket: client_files(guard.instance, spec).ok_or("/run/holdfast can't be written")?.socket(),
-        certificate: host.certificate.clone(),
-    };
-    let text = serde_json::to_string(&settings).map_err(|error| error.to_string())?;
-    guard.command = vec![host.exe.display().to_string(), holdfast_volume::SERVER_COMMAND.to_owned()];
-    guard.env.insert(holdfast_volume::VARIABLE.to_owned(), text);
-    guard.shares_mounts = true;
-    Ok(())
 }
 
 /// Creates the files that the agent shares with the client process. Without them, the instance counts as ready once it
@@ -274,7 +217,7 @@ fn data_step(
 /// The variables of the agent's environment that reading and writing snapshots needs.
 #[must_use]
 pub fn store_variables(spec: &WorkloadSpec) -> Vec<String> {
-    backup_variables(spec.backup().and_then(|backup| backup.password.as_ref()))
+    backup_variables(spec.storage.backup().and_then(|backup| backup.password.as_ref()))
 }
 
 /// As [`store_variables`], for backups with this password.

@@ -3,9 +3,9 @@
 mod command;
 mod reload;
 
-use crate::{health_checks::Process, units::unit_of};
+use crate::health_checks::Process;
 use cluster_core::{
-    ledger::{Driver, FileSource, FileSpec, ReloadSpec, WorkloadSpec},
+    ledger::{FileSource, FileSpec, ReloadSpec, WorkloadSpec},
     text::{Text, ToText as _, catalogue::files},
 };
 use command::HostCommand;
@@ -60,7 +60,7 @@ impl Installation {
         let staged = self.stage().await?;
         let has_changed_files = staged.changes_files();
         // The check of a container runs inside it, so only a reload has one.
-        let is_checked = has_changed_files && !matches!(self.spec.driver, Driver::Docker(_));
+        let is_checked = has_changed_files && !self.spec.driver.capabilities().checks_files_inside;
         let applied = match self.spec.reload.as_deref().filter(|_| is_checked) {
             Some(reload) => self.check_and_apply(staged, reload).await?,
             None => apply(staged).await?,
@@ -110,7 +110,7 @@ impl Installation {
             FileSource::Download { sha256, .. } => Content::Download(sha256.clone()),
         };
         let is_secret = matches!(content, Content::Secret(_));
-        let process = Some(&self.spec.exec).filter(|_| self.spec.driver == Driver::Exec);
+        let process = Some(&self.spec.exec).filter(|_| self.spec.driver.capabilities().runs_host_command);
         let reader = process.filter(|_| is_secret).and_then(|exec| exec.user.clone());
         let is_program = process.and_then(|exec| exec.command.first()).is_some_and(|program| program == path);
         let executable = is_program.then_some(if is_secret { 0o700 } else { 0o755 });
@@ -153,7 +153,7 @@ impl Installation {
 /// The file of the workload that defines its unit.
 #[must_use]
 pub fn unit_file(spec: &WorkloadSpec) -> Option<(&String, &FileSpec)> {
-    let unit = unit_of(spec)?;
+    let unit = spec.driver.unit()?;
     let template = unit.split_once('@').map(|(name, _)| format!("{name}@.service"));
     spec.files.iter().find(|(path, _)| {
         template.as_deref().into_iter().chain([unit]).any(|name| Path::new(path).ends_with(name))

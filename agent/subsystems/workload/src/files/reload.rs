@@ -3,11 +3,12 @@
 
 use super::{Installation, apply, command::HostCommand, commit, undo};
 use crate::{
+    drivers::{Notification, runtime},
     exec_check::{ExecCheck, Target},
     probe::CheckProber,
 };
 use cluster_core::{
-    ledger::{CheckSpec, Driver, Probe, ReloadSpec, StopSignal, WorkloadSpec},
+    ledger::{CheckSpec, Probe, ReloadSpec, StopSignal, WorkloadSpec},
     text::{
         Text, ToText as _,
         catalogue::{checks, files, records},
@@ -92,7 +93,7 @@ impl Reloading {
     }
 
     async fn check_and_apply(&self, staged: Transaction) -> Result<Transaction, Text> {
-        if !matches!(self.new.spec.driver, Driver::Docker(_)) || self.method.check.is_empty() {
+        if !self.new.spec.driver.capabilities().checks_files_inside || self.method.check.is_empty() {
             return self.new.check_and_apply(staged, &self.method).await;
         }
         let applied = apply(staged).await?;
@@ -112,21 +113,22 @@ impl Reloading {
     /// Tells the service to read its files.
     async fn notify(&self) -> Result<(), Text> {
         let words = &self.method.command;
-        match (&self.new.spec.driver, self.method.signal) {
-            (Driver::Systemd { .. }, _) if !words.is_empty() => {
+        let notification = runtime(&self.new.spec.driver).notification(&self.method);
+        match notification {
+            Notification::CommandOnHost => {
                 HostCommand { of: &self.new, words, limit: self.limit() }.run().await
             }
-            (Driver::Systemd { unit }, signal) => {
+            Notification::Unit(unit, signal) => {
                 let reloaded =
                     timeout(self.limit(), holdfast_systemd::reload(unit, signal.map(signal_number))).await;
                 reloaded
                     .map_err(|_| checks::NO_ANSWER.with(&[&self.limit()]))?
                     .map_err(|error| error.to_text())
             }
-            (Driver::Compose(_), _) => self.update_project().await,
-            (Driver::Exec | Driver::Docker(_), None) => self.run_inside(words).await,
-            (Driver::Exec, Some(signal)) => self.signal_process(signal),
-            (Driver::Docker(_), Some(signal)) => {
+            Notification::OrderToClient => self.update_project().await,
+            Notification::CommandInside => self.run_inside(words).await,
+            Notification::SignalToProcess(signal) => self.signal_process(signal),
+            Notification::SignalToContainer(signal) => {
                 self.target
                     .container(String::new())
                     .ok_or(checks::CONTAINER_UNKNOWN.text())?

@@ -248,7 +248,7 @@ fn the_images_of_a_deleted_volume_are_not_mounted_above_or_below_their_path() {
     let former = spec.data_directory().unwrap().to_owned();
     story.order(deleted());
     let mut is_refused = |path: &str| {
-        path.clone_into(&mut spec.volume.as_mut().unwrap().path);
+        path.clone_into(&mut spec.storage.volume_mut().unwrap().path);
         abandoned::by_nested_path(&story.play.ledger, &spec).is_some()
     };
     assert!(is_refused(&format!("{former}/tables")) && is_refused(former.rsplit_once('/').unwrap().0));

@@ -57,7 +57,7 @@ fn the_directory_of_a_running_unit_is_adopted() {
             let profile = &mut story.play.ledger.nodes.get_mut(&node).unwrap().profile;
             profile.units.insert(UNIT.to_owned(), running.contains(&node));
         }
-        let mut unit = WorkloadSpec { driver: Driver::Systemd { unit: UNIT.to_owned() }, ..spec(|_| ()) };
+        let mut unit = WorkloadSpec { driver: Driver::of_unit(UNIT.to_owned()), ..spec(|_| ()) };
         unit.exec.command.clear();
         story.order(applied(unit));
         assert_eq!(story.volume().origin(), Some(origin), "{:#?}", story.play.trace);

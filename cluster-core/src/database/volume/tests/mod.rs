@@ -18,8 +18,8 @@ use crate::{
     ledger::{
         Body, Confirming, DataMark, DirectorySummary, Driver, Exit, Feature, FoundDirectory, FoundImage,
         ImageContent, ImageRank, Inventory, Kind, Leading, MountState, MoveAfter, Reply, Report, RoleChange,
-        Scheduling, ServerReport, ServerState, SpaceRequest, Standby, SyncMode, Verification, VolumeUsage,
-        WorkloadSpec,
+        Scheduling, ServerReport, ServerState, SpaceRequest, Standby, Storage, SyncMode, Verification,
+        VolumeUsage, WorkloadSpec,
     },
     lineage::{Brief, Novelty},
     recovery::{
@@ -45,7 +45,7 @@ const FILES: DirectorySummary = DirectorySummary { entries: 3, bytes: 8_192, mod
 fn spec(change: impl FnOnce(&mut VolumeSpec)) -> WorkloadSpec {
     let mut volume = VolumeSpec::new(PATH, 3);
     change(&mut volume);
-    WorkloadSpec { volume: Some(Box::new(volume)), ..singleton(SERVICE) }
+    WorkloadSpec { storage: Storage::of_volume(volume), ..singleton(SERVICE) }
 }
 
 fn applied(spec: WorkloadSpec) -> Body {

@@ -131,7 +131,7 @@ impl Draft {
             let volume = add_volume(client, &mut spec).await;
             volume.copies = args.copies.unwrap_or(volume.copies);
         }
-        if let Some((volume, from)) = spec.volume.as_mut().zip(args.from.clone()) {
+        if let Some((volume, from)) = spec.storage.volume_mut().zip(args.from.clone()) {
             volume.from = Some(from);
         }
         let allow_engine_socket = args.allow_engine_socket || source.allow_engine_socket;
@@ -157,7 +157,7 @@ impl Draft {
         }
         let stored = self.stored.take();
         let (secret, earlier) = stored.as_ref().and_then(|stored| stored.project.clone()).unzip();
-        let from = self.spec.volume.as_ref().and_then(|volume| volume.from.clone());
+        let from = self.spec.storage.volume().and_then(|volume| volume.from.clone());
         let name = match &earlier {
             Some(earlier) => earlier.name.clone(),
             // The name of a directory may have no character that Compose accepts.
@@ -270,7 +270,7 @@ impl Draft {
     /// A new volume begins on the host that has the data, with room for it.
     fn plan_volume(&mut self, stored: Option<&Stored>, origin: Option<String>, imported_bytes: u64) {
         let present = stored.and_then(|stored| stored.workload.spec.as_ref()?.data.as_ref());
-        let Some(volume) = &mut self.spec.volume else { return };
+        let Some(volume) = self.spec.storage.volume_mut() else { return };
         match present {
             Some(present) => {
                 volume.from = volume.from.take().or_else(|| present.from.clone());
@@ -370,5 +370,8 @@ async fn add_volume<'s>(client: &CliClient, spec: &'s mut WorkloadSpec) -> &'s m
     let copies =
         if hosts < USUAL_COPIES as usize && hosts > 0 { *VolumeSpec::COPIES.start() } else { USUAL_COPIES };
     let path = spec.data_directory().map_or_else(|| data_path(&spec.name), str::to_owned);
-    spec.volume.get_or_insert_with(|| Box::new(VolumeSpec::new(&path, copies)))
+    let mut parts = spec.storage.to_parts();
+    parts.volume.get_or_insert_with(|| Box::new(VolumeSpec::new(&path, copies)));
+    spec.storage = parts.into();
+    spec.storage.volume_mut().expect("a project is no database")
 }

@@ -1,0 +1,71 @@
+//! A unit that is installed on the hosts.
+
+use super::{Capabilities, Driver, Interface};
+use crate::{
+    ledger::{Rejection, WorkloadSpec, ensure, is_text},
+    text::{Text, catalogue::checks},
+};
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnitSpec {
+    pub unit: String,
+}
+
+impl Driver {
+    #[must_use]
+    pub const fn of_unit(unit: String) -> Self {
+        Self::Systemd(UnitSpec { unit })
+    }
+}
+
+impl Interface for UnitSpec {
+    fn capabilities(&self) -> Capabilities {
+        Capabilities {
+            section: "systemd",
+            runs_host_command: false,
+            uses_containers: false,
+            limits_resources: false,
+            publishes_ports: false,
+            checks_files_inside: false,
+            has_own_reload: true,
+            stop_defaults: Some("unit"),
+        }
+    }
+
+    fn validate(&self, spec: &WorkloadSpec) -> Result<(), Rejection> {
+        let is_plain =
+            is_text(&self.unit) && !self.unit.contains(['/', ' ']) && self.unit.ends_with(".service");
+        ensure(is_plain, || {
+            format!("workload {}: its systemd unit must be a name that ends with .service", spec.name)
+        })
+    }
+
+    fn level(&self) -> u16 {
+        2
+    }
+
+    fn needs(&self, _spec: &WorkloadSpec) -> Vec<String> {
+        vec!["systemd".to_owned(), format!("systemd:{}", self.unit)]
+    }
+
+    fn texts(&self) -> Vec<&String> {
+        vec![&self.unit]
+    }
+
+    fn identity<'s>(&'s self, _spec: &'s WorkloadSpec) -> Vec<&'s String> {
+        vec![&self.unit]
+    }
+
+    fn runs_same_program(&self, new: &Driver) -> bool {
+        self.unit() == new.unit()
+    }
+
+    fn awaited(&self, spec: &WorkloadSpec) -> Option<Text> {
+        spec.is_service().then(|| checks::WAITS_FOR_UNIT.with(&[&self.unit]))
+    }
+
+    fn unit(&self) -> Option<&str> {
+        Some(&self.unit)
+    }
+}

@@ -1,0 +1,108 @@
+//! What a change of a workload's specification means for an instance that runs.
+
+use super::spec::{Kind, WorkloadSpec};
+
+/// See the methods of the same names.
+struct Change {
+    needs_new_place: bool,
+    needs_new_instance: bool,
+    changes_program: bool,
+    changes_process: bool,
+}
+
+impl WorkloadSpec {
+    /// Whether its node must be chosen again, since the present one may not be fit for `new`.
+    #[must_use]
+    pub fn needs_new_place(&self, new: &Self) -> bool {
+        self.change_to(new).needs_new_place
+    }
+
+    /// Whether a running instance is outdated when `new` replaces this specification. From feature level 3 on it is only
+    /// replaced if `changes_process`, or if its node no longer fits.
+    #[must_use]
+    pub fn needs_new_instance(&self, new: &Self) -> bool {
+        self.change_to(new).needs_new_instance
+    }
+
+    /// Whether `new` runs another program, or the same one in another way. A job runs again then.
+    #[must_use]
+    pub fn changes_program(&self, new: &Self) -> bool {
+        self.change_to(new).changes_program
+    }
+
+    /// Whether a process that was started by this specification can't take on `new`.
+    #[must_use]
+    pub fn changes_process(&self, new: &Self) -> bool {
+        self.change_to(new).changes_process
+    }
+
+    fn change_to(&self, new: &Self) -> Change {
+        let Self {
+            kind,
+            ports,
+            port_protocols,
+            exec,
+            recovery,
+            checks,
+            driver,
+            resources,
+            placement,
+            hooks,
+            storage,
+            files,
+            // An instance takes these on while it runs.
+            name: _,
+            replicas: _,
+            priority: _,
+            schedule: _,
+            update: _,
+            metrics: _,
+            deadline_ms: _,
+            addresses: _,
+            drain_wait_ms: _,
+            reload: _,
+            after: _,
+            alert_checks: _,
+        } = self;
+        let capabilities = driver.capabilities();
+        let changes_commands = *exec != new.exec || *hooks != new.hooks;
+        let changes_files = *files != new.files;
+        let changes_resources = *resources != new.resources;
+        let changes_replication = storage.has_volume() != new.storage.has_volume();
+        let changes_start = self.server() != new.server()
+            || (capabilities.publishes_ports && *port_protocols != new.port_protocols)
+            || self.data_directory() != new.data_directory()
+            || recovery.isolation_grace_ms != new.recovery.isolation_grace_ms;
+        // A wrong check would stop all replicas at the same time.
+        let needs_trial_of_checks = *kind == Kind::Replicas && *checks != new.checks;
+
+        let needs_new_place = *driver != new.driver
+            || changes_replication
+            || *ports != new.ports
+            || changes_resources
+            || placement.require != new.placement.require;
+        let changes_program = !driver.runs_same_program(&new.driver)
+            || changes_commands
+            || (changes_files && !new.reloads_files());
+        Change {
+            needs_new_place,
+            needs_new_instance: needs_new_place
+                || changes_start
+                || changes_commands
+                || changes_files
+                || needs_trial_of_checks,
+            changes_program,
+            changes_process: changes_program
+                || changes_start
+                || changes_replication
+                || self.needs_restart_for_ports(new)
+                || (capabilities.limits_resources && changes_resources),
+        }
+    }
+
+    /// What the server of a database is started with.
+    fn server(&self) -> Option<(u32, &str, Option<&str>)> {
+        let database = self.storage.servers()?;
+        Some((database.version, &database.path, database.image.as_deref()))
+    }
+}
