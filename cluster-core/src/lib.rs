@@ -17,6 +17,7 @@ pub mod driver;
 pub mod fencing;
 pub mod founding;
 pub mod health;
+pub mod host;
 pub mod ids;
 pub mod instance;
 pub mod leader_monitor;

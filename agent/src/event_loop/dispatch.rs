@@ -3,7 +3,7 @@
 use super::{Ending, EventLoop, signals::Signal};
 use crate::input::Input;
 use cluster_core::{
-    leader_monitor, leadership,
+    host, leader_monitor, leadership,
     membership::{self, Trouble},
     time::Instant,
 };
@@ -71,8 +71,10 @@ impl EventLoop {
                 self.leadership.step(now, leadership::Event::Recording { node, recording }, signals);
             }
             Input::Checked(checked) => self.instances.checked(now, checked),
-            Input::DataNews(news) => self.instances.data_news(news),
-            Input::ServerNews(news) => self.instances.server_news(now, *news),
+            Input::DataNews(news) => self.instances.data_news(now, news),
+            Input::ServerNews(news) => {
+                self.instances.step(now, host::Event::Server(news.instance, Box::new(news.report)))
+            }
             Input::Report(sent) => self.leadership.receive_report(now, *sent, signals),
             Input::Account(voter, account) => {
                 self.leadership.step(now, leadership::Event::Account { at: now, voter, account }, signals);
@@ -118,7 +120,7 @@ impl EventLoop {
             }
             Input::HostStops { is_patient } => self.registration.stop_host(is_patient),
             Input::StopAll(done) => {
-                self.instances.stop_all(now);
+                self.instances.step(now, host::Event::StopAll);
                 self.stopping = Some(done);
             }
             Input::Stopped => {

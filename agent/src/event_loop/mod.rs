@@ -41,6 +41,7 @@ mod voters;
 
 use crate::{context::LoopContext, input::Input, instances::Instances};
 use cluster_core::{
+    host,
     leadership::Event as LeadershipEvent,
     ledger::{Event, NodeState},
     membership::{self, MemberRecord},
@@ -257,7 +258,7 @@ impl EventLoop {
     /// Whether nothing is under way that needs every tick. Work with a due time is covered by `next_tick`.
     fn is_idle(&self) -> bool {
         self.registration.is_settled()
-            && !self.instances.wait()
+            && !self.instances.host().waits()
             && self.context.live.borrow().leader.is_some()
             && !self.leadership.is_busy()
     }
@@ -305,10 +306,10 @@ impl EventLoop {
             self.seen_index = index;
             (self.signals.news, self.signals.evaluate) = (true, true);
             self.ledger_changed(now);
-        } else if self.instances.servers_are_due(now) {
+        } else if self.instances.host().servers_are_due(now) {
             self.context.replica.read(|ledger| {
                 if self.registration.has_this_session(ledger) {
-                    self.instances.order_servers(now, ledger);
+                    self.instances.step(now, host::Event::ServersDue(ledger));
                 }
             });
         }
@@ -317,10 +318,10 @@ impl EventLoop {
         }
         self.registration.update(now, self.gossip.members());
         let leader = self.context.live.borrow().leader;
-        self.instances.set_leaderless(now, leader.is_none());
-        self.lease.update(self.context.membership.cluster(), self.instances.need_lease(), leader);
+        self.instances.step(now, host::Event::Leaderless(leader.is_none()));
+        self.lease.update(self.context.membership.cluster(), self.instances.host().needs_lease(), leader);
         self.instances.lease(now, &mut |epoch| self.lease.holds(epoch));
-        if let Some(done) = self.stopping.take_if(|_| self.instances.have_ended()) {
+        if let Some(done) = self.stopping.take_if(|_| self.instances.host().is_empty()) {
             let _gone = done.send(());
         }
         if core::mem::take(&mut self.signals.evaluate) {
@@ -349,7 +350,7 @@ impl EventLoop {
         context.replica.read(|ledger| {
             if self.registration.has_this_session(ledger) {
                 self.instances.lease(now, &mut |epoch| self.lease.holds(epoch));
-                self.instances.apply_desired(now, ledger);
+                self.instances.step(now, host::Event::Ledger(ledger));
             }
         });
         self.grant_lease();
@@ -392,7 +393,7 @@ impl EventLoop {
     fn publish_snapshot(&mut self, now: Instant) {
         let Self { context, gossip, leadership, registration, instances, voters, .. } = self;
         let notes = || {
-            let mut notes = instances.notes();
+            let mut notes = instances.host().notes();
             notes.extend(registration.refused().map(|why| status::NOT_A_MEMBER.with(&[&why])));
             notes.extend(context.old_cluster.borrow().clone());
             notes.extend(context.certificate_trouble.borrow().clone());

@@ -135,11 +135,16 @@ impl SnapshotPublisher {
             unreached,
             blocked,
             mismatches: context.mismatches.borrow().clone(),
-            not_serving: Arc::new(instances.not_serving()),
+            not_serving: Arc::new(instances.host().not_serving()),
         });
         // A node that never joined a cluster can't be cut off from it.
         if next.cluster.is_some() {
-            self.last_resort.update(now, clock::wall(), next.leader.is_some(), &instances.cut_off());
+            self.last_resort.update(
+                now,
+                clock::wall(),
+                next.leader.is_some(),
+                &instances.host().without_lease(),
+            );
         }
         self.live.send_replace(Arc::new(next));
     }

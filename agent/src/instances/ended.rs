@@ -4,7 +4,10 @@
 //! this node must never start g again. An agent that is killed between its report and the report's commit still finds g
 //! placed here when it restarts. So an entry is kept until the ledger has answered the report.
 
-use cluster_core::ids::Generation;
+use cluster_core::{
+    host::{Key, RecordedEnd},
+    ids::Generation,
+};
 use holdfast_common::{StorageError, files};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -52,17 +55,18 @@ impl EndedGenerations {
         Ok(Self { path, known: Arc::new(Mutex::new(Stored { format: FORMAT, ..stored })) })
     }
 
-    /// The highest recorded generation of this slot. It and all earlier ones must not start here again.
     #[must_use]
-    pub fn of(&self, workload: &str, index: u32) -> Generation {
+    pub fn all(&self) -> BTreeMap<Key, RecordedEnd> {
         let known = self.known.lock().expect("no holder of this lock panics");
-        known.ended.get(&key(workload, index)).copied().unwrap_or_default()
-    }
-
-    #[must_use]
-    pub fn is_completed(&self, workload: &str, index: u32, generation: Generation) -> bool {
-        let known = self.known.lock().expect("no holder of this lock panics");
-        known.completed.get(&key(workload, index)) == Some(&generation)
+        let entry = |(slot, generation): (&String, &Generation)| {
+            let (workload, index) = slot.rsplit_once('.')?;
+            let end = RecordedEnd {
+                generation: *generation,
+                is_completed: known.completed.get(slot) == Some(generation),
+            };
+            Some(((workload.to_owned(), index.parse().ok()?), end))
+        };
+        known.ended.iter().filter_map(entry).collect()
     }
 
     /// Records that a generation ended. Returns after the fsync; only then may the end be reported.
@@ -110,6 +114,14 @@ impl EndedGenerations {
 mod tests {
     use super::*;
 
+    fn only(workload: &str, index: u32, generation: u64) -> BTreeMap<Key, RecordedEnd> {
+        [(
+            (workload.to_owned(), index),
+            RecordedEnd { generation: Generation(generation), is_completed: false },
+        )]
+        .into()
+    }
+
     #[tokio::test]
     async fn an_end_is_known_to_the_next_agent_until_the_ledger_has_it() {
         let dir = tempfile::tempdir().unwrap();
@@ -117,11 +129,11 @@ mod tests {
         ended.note("db", 0, Generation(7), false).await.unwrap();
         ended.note("db", 0, Generation(5), false).await.unwrap();
         let next = EndedGenerations::open(dir.path()).unwrap();
-        assert_eq!((next.of("db", 0), next.of("db", 1)), (Generation(7), Generation(0)));
+        assert_eq!(next.all(), only("db", 0, 7));
         next.remove("db", 0, Generation(7));
-        next.note("web", 2, Generation(9), false).await.unwrap();
+        next.note("web.data", 2, Generation(9), false).await.unwrap();
         let last = EndedGenerations::open(dir.path()).unwrap();
-        assert_eq!((last.of("db", 0), last.of("web", 2)), (Generation(0), Generation(9)));
+        assert_eq!(last.all(), only("web.data", 2, 9));
     }
 
     #[test]

@@ -1,11 +1,6 @@
-//! Tries the ports that the ledger has assigned for port 0, and proposes others for those that another program has.
+//! Tries the ports that the ledger has assigned for port 0.
 
-use super::{Instances, Key};
-use cluster_core::{
-    ids::{Generation, InstanceId},
-    ledger::{Feature, Report},
-    limits::ASSIGNED_PORTS,
-};
+use cluster_core::limits::ASSIGNED_PORTS;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -15,50 +10,18 @@ use std::{
 /// The most ports that are tried for one start.
 const TRIES: usize = 500;
 
-impl Instances {
-    /// The names of the assigned ports of this slot that another program has.
-    pub(super) fn taken_ports(&self, key: &Key) -> Vec<String> {
-        self.assigned_ports(key)
-            .into_iter()
-            .filter(|(_, port)| !is_free(*port))
-            .map(|(name, _)| name)
-            .collect()
-    }
-
-    /// Asks the ledger for other ports in place of these.
-    pub(super) fn propose_ports(
-        &self,
-        key: &Key,
-        generation: Generation,
-        instance: InstanceId,
-        names: Vec<String>,
-    ) {
-        let mut known: BTreeSet<u16> =
-            self.wanted.values().flat_map(|wanted| wanted.ports.values()).copied().collect();
-        let candidates = (0..TRIES).map(|_| rand::random_range(ASSIGNED_PORTS));
-        let free = candidates.filter(|port| known.insert(*port) && is_free(*port));
-        let ports: BTreeMap<String, u16> = names.into_iter().zip(free).collect();
-        tracing::info!(workload = key.0, index = key.1, ?ports, "other programs have assigned ports");
-        self.report(&key.0, key.1, generation, instance, Report::PortsChosen { ports });
-    }
-
-    /// Reports the assigned ports with which an instance starts. A port may have become free while a proposal for another
-    /// one is still on its way to the ledger. Reports keep their order, so this one corrects it.
-    pub(super) fn confirm_ports(&self, key: &Key, generation: Generation, instance: InstanceId) {
-        let ports = self.assigned_ports(key);
-        if !ports.is_empty() {
-            self.report(&key.0, key.1, generation, instance, Report::PortsChosen { ports });
-        }
-    }
-
-    /// The ports of this slot that the ledger has assigned, if it can replace them.
-    fn assigned_ports(&self, key: &Key) -> BTreeMap<String, u16> {
-        let Some(wanted) = self.wanted.get(key).filter(|_| Feature::ReassignedPorts.is_in(self.level)) else {
-            return BTreeMap::new();
-        };
-        let assigned = wanted.ports.iter().filter(|(name, _)| wanted.spec.ports.get(*name) == Some(&0));
-        assigned.map(|(name, port)| (name.clone(), *port)).collect()
-    }
+/// The names of the ports that another program has, each with a free port that isn't reserved.
+pub(super) fn taken(
+    assigned: &BTreeMap<String, u16>,
+    mut reserved: BTreeSet<u16>,
+) -> BTreeMap<String, Option<u16>> {
+    let candidates = (0..TRIES).map(|_| rand::random_range(ASSIGNED_PORTS));
+    let mut free = candidates.filter(|port| reserved.insert(*port) && is_free(*port));
+    assigned
+        .iter()
+        .filter(|(_, port)| !is_free(**port))
+        .map(|(name, _)| (name.clone(), free.next()))
+        .collect()
 }
 
 /// Whether no program has the port on any address, for TCP or UDP. A host without IPv6 has other errors.

@@ -121,7 +121,9 @@ mod tests {
         drop(reporter);
         record_ends(&ended, &stored, reports, recorded).await.unwrap();
         let next = EndedGenerations::open(dir.path()).unwrap();
-        let known = |name| (next.of(name, 0).0, next.is_completed(name, 0, Generation(7)));
-        assert_eq!(["web", "db", "job"].map(known), [(0, false), (7, false), (7, true)]);
+        let known = |name: &str| {
+            next.all().get(&(name.to_owned(), 0)).map(|end| (end.generation.0, end.is_completed))
+        };
+        assert_eq!(["web", "db", "job"].map(known), [None, Some((7, false)), Some((7, true))]);
     }
 }

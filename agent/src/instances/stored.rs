@@ -1,15 +1,19 @@
 //! `guards/placed.json`: what is placed on this node. An agent that starts and finds no leader goes by this file, so that
 //! it restarts what crashes, and starts replicas and daemons after a boot.
 
-use super::Wanted;
 use cluster_core::{
+    host::{Current, Key, Rules, Stored, Wanted, WantedAddress},
     ids::{BootId, Generation},
     instance::Placement,
+    ledger::{Restoring, WorkloadSpec},
+    time::WallTime,
 };
+use holdfast_backup::Settings;
 use holdfast_common::{StorageError, files};
+use holdfast_workload::health_checks::Process;
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
@@ -19,21 +23,42 @@ const FORMAT: u32 = 1;
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct StoredInstance {
-    pub index: u32,
-    pub placement: Placement,
-    pub wanted: Wanted,
+    index: u32,
+    placement: Placement,
+    wanted: StoredWanted,
+}
+
+/// `Wanted`, with the settings of its data.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct StoredWanted {
+    created_at: WallTime,
+    spec: WorkloadSpec,
+    tried: BTreeSet<String>,
+    /// Only earlier releases read it.
+    process: Process,
+    ports: BTreeMap<String, u16>,
+    restore: Option<Restoring>,
+    data: Option<Settings>,
+    stays: bool,
+    order: Option<WallTime>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    addresses: Vec<WantedAddress>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    maintenance_until: Option<WallTime>,
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    is_halted: bool,
 }
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Content {
+struct Content {
     format: u32,
     /// The boot in which it was written.
-    pub boot: BootId,
+    boot: BootId,
     /// The length of the short lease.
-    pub lease_ms: u64,
+    lease_ms: u64,
     /// The feature level in force.
-    pub level: u16,
-    pub instances: Vec<StoredInstance>,
+    level: u16,
+    instances: Vec<StoredInstance>,
 }
 
 #[derive(Default)]
@@ -70,8 +95,29 @@ impl StoredPlacements {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn content(&self) -> Content {
+    fn content(&self) -> Content {
         self.state().content.clone()
+    }
+
+    pub(super) fn for_host(&self, boot: BootId) -> Stored {
+        let content = self.content();
+        Stored {
+            is_of_this_boot: content.boot == boot,
+            rules: Rules { level: content.level, lease_ms: content.lease_ms },
+            wanted: content
+                .instances
+                .into_iter()
+                .map(|stored| (stored.key(), stored.into_wanted()))
+                .collect(),
+        }
+    }
+
+    pub(super) fn data_settings(&self) -> BTreeMap<Key, Settings> {
+        self.content()
+            .instances
+            .into_iter()
+            .filter_map(|stored| Some((stored.key(), stored.wanted.data?)))
+            .collect()
     }
 
     /// The units of systemd that the instances run.
@@ -84,15 +130,14 @@ impl StoredPlacements {
     pub(super) fn set(
         &self,
         boot: BootId,
-        (lease_ms, level): (u64, u16),
+        Rules { lease_ms, level }: Rules,
         mut instances: Vec<StoredInstance>,
     ) {
         let mut state = self.state();
         state
             .ended
             .retain(|(name, index), ended| instances.iter().any(|stored| stored.is(name, *index, *ended)));
-        instances
-            .retain(|stored| !state.ended.contains_key(&(stored.wanted.spec.name.clone(), stored.index)));
+        instances.retain(|stored| !state.ended.contains_key(&stored.key()));
         let content = Content { format: FORMAT, boot, lease_ms, level, instances };
         if state.content == content || (state.content.instances.is_empty() && content.instances.is_empty()) {
             return;
@@ -138,6 +183,48 @@ impl StoredPlacements {
 }
 
 impl StoredInstance {
+    /// `None` if the instance is to stop.
+    pub fn of(index: u32, wanted: &Wanted, data: Option<&Settings>) -> Option<Self> {
+        let stored = StoredWanted {
+            created_at: wanted.created_at,
+            spec: wanted.spec.clone(),
+            tried: wanted.tried.clone(),
+            ports: wanted.ports.clone(),
+            restore: wanted.restore.clone(),
+            stays: wanted.stays,
+            order: wanted.order,
+            addresses: wanted.addresses.clone(),
+            maintenance_until: wanted.maintenance_until,
+            is_halted: wanted.is_halted,
+            process: Process::of(wanted),
+            data: data.cloned(),
+        };
+        Some(Self { index, placement: wanted.placement?, wanted: stored })
+    }
+
+    fn key(&self) -> Key {
+        (self.wanted.spec.name.clone(), self.index)
+    }
+
+    fn into_wanted(self) -> Wanted {
+        let Self { placement, wanted, .. } = self;
+        Wanted {
+            generation: placement.generation,
+            placement: Some(placement),
+            created_at: wanted.created_at,
+            spec: wanted.spec,
+            tried: wanted.tried,
+            ports: wanted.ports,
+            restore: wanted.restore,
+            stays: wanted.stays,
+            order: wanted.order,
+            addresses: wanted.addresses,
+            maintenance_until: wanted.maintenance_until,
+            is_halted: wanted.is_halted,
+            current: Current::default(),
+        }
+    }
+
     fn is(&self, workload: &str, index: u32, up_to: Generation) -> bool {
         self.wanted.spec.name == workload && self.index == index && self.placement.generation <= up_to
     }

@@ -1,13 +1,18 @@
 //! Starts the tasks around the instances of this node: reports, health checks, backups and cleaning up.
 
 use super::{
-    Instances, Parts, REPORTS_QUEUED, StoredPlacements,
+    Instances, REPORTS_QUEUED, StoredPlacements,
+    data::DataCare,
     ended::EndedGenerations,
-    examination::{Examiner, Findings},
+    examination::Examiner,
     files::Files,
+    guards::{self, Guards},
     output, reporter,
+    servers::Servers,
+    supervision::Supervision,
 };
 use crate::{base::Base, error::AgentError, input::Input};
+use cluster_core::host::{Findings, Host, Setup};
 use holdfast_common::{children, clock, limits::LOOP_QUEUE};
 use holdfast_files::Store;
 use holdfast_logs::Rules;
@@ -20,10 +25,11 @@ use holdfast_workload::{
     exported::Scrapes,
     health_checks::HealthChecks,
     preparations::Preparations,
+    readiness::Clients,
     supervisor::Adopted,
     unsaved_data::UnsavedData,
 };
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::{mpsc, watch},
@@ -71,33 +77,50 @@ pub fn start(
     );
     tasks.spawn_on(holdfast_probes::outdated::watch(local.clone()), &base.requests);
     tasks.spawn_on(holdfast_probes::inventory::watch(local.clone()), &base.requests);
-    let parts = Parts {
+    let setup = Setup {
+        node: local.identity.node,
+        seed: rand::random(),
+        ends: ended.all(),
+        stored: stored.for_host(base.boot),
+    };
+    let mut instances = Instances {
+        host: Host::new(setup),
+        guards: Guards {
+            identity: local.identity.clone(),
+            boot: base.boot,
+            supervisor: base.supervisor.clone(),
+            exe: local.exe.clone(),
+            certificate: certificates.of_node,
+            abilities: abilities.clone(),
+            dev,
+        },
         files: Files::new(store, base.vault.values()),
-        findings,
-        identity: local.identity.clone(),
-        boot: base.boot,
-        supervisor: base.supervisor.clone(),
-        ended,
-        stored,
-        dev,
-        checks: HealthChecks::new(checked, observer.latencies),
+        data: DataCare {
+            settings: stored.data_settings(),
+            backups: Backups::new(local.exe.clone(), data_news),
+            preparations: Preparations::new(local.exe.clone(), reports.clone()),
+            unsaved: UnsavedData::new(local.exe.clone(), reports.clone()),
+        },
+        supervision: Supervision {
+            checks: HealthChecks::new(checked, observer.latencies),
+            clients: Clients::default(),
+            scrapes: Scrapes::new(observer.exported),
+            followed: observer.followed,
+            suspects: observer.suspects,
+            kills: BTreeMap::new(),
+        },
+        servers: Servers::new(Databases::new(local.exe.clone(), server_news, certificates.of_databases)),
         addresses,
-        databases: Databases::new(local.exe.clone(), server_news, certificates.of_databases),
-        backups: Backups::new(local.exe.clone(), data_news),
-        preparations: Preparations::new(local.exe.clone(), reports.clone()),
-        unsaved: UnsavedData::new(local.exe.clone(), reports.clone()),
+        stored,
         reports,
-        exe: local.exe.clone(),
-        certificate: certificates.of_node,
-        abilities: abilities.clone(),
+        findings,
         rules,
         observed: observer.observed,
-        followed: observer.followed,
-        scrapes: Scrapes::new(observer.exported),
-        suspects: observer.suspects,
     };
-    let instances = Instances::new(parts, clock::raw(), adopted);
-    let starting = instances.clients.starting();
+    for found in adopted {
+        instances.step(clock::raw(), guards::found(found));
+    }
+    let starting = instances.supervision.clients.starting();
     base.relay(tasks, check_results, move |checked| Input::Checked(starting.excuse(checked)));
     Ok((instances, abilities))
 }

@@ -7,7 +7,12 @@ use crate::{
     ids::{Generation, InstanceId, LeaseEpoch, NodeId},
     ledger::{ArchiveState, DATABASE_PORT, DataMark, DatabaseSpec, Fork, Loss, ServerTls, VOLUME_PORT},
 };
+use core::time::Duration;
 use serde::{Deserialize, Serialize};
+
+/// After a switch, the old primary stays stopped until it is told to follow, or for this long. If it started earlier,
+/// clients of its address would reach a standby, and its start would compete with the promotion for CPU time.
+pub const STAYS_DOWN: Duration = Duration::from_secs(2);
 
 /// A server outlives the agent that started it, so this format is stable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

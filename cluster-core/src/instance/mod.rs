@@ -318,10 +318,16 @@ impl Slot {
         self.live.map(|live| live.placement)
     }
 
-    /// Whether there is an instance here whose process tree isn't proven empty.
+    /// The instance whose process tree isn't proven empty.
     #[must_use]
-    pub fn holds_instance(&self) -> bool {
-        self.live.is_some()
+    pub fn live_instance(&self) -> Option<InstanceId> {
+        self.live.map(|live| live.instance)
+    }
+
+    /// As in the last `Event::Lease`.
+    #[must_use]
+    pub const fn lease(&self) -> Option<LeaseEpoch> {
+        self.lease
     }
 
     /// Whether a guard still holds an instance here.

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    time::Duration,
+    
 };
 
 pub const COMMAND: &str = "database-server";
@@ -33,9 +33,6 @@ pub const NOT_RESTORED: [&str; 3] = ["standby.signal", "holdfast-generation", "h
 pub const ADOPTION_COMMAND: &str = "database-adoption";
 /// Has the `Settings`, as JSON.
 pub const VARIABLE: &str = "HOLDFAST_DATABASE";
-/// After a switch, the old primary stays stopped until it is told to follow, or for this long. If it started earlier,
-/// clients of its address would reach a standby, and its start would compete with the promotion for CPU time.
-pub const STAYS_DOWN: Duration = Duration::from_secs(2);
 
 /// What stays the same while the process runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,6 +8,7 @@ mod projects;
 
 use cluster_core::{
     database::volume::Volume,
+    host::Findings,
     ids::RequestId,
     ledger::{
         Body, Examination, Feature, FileSpec, Ledger, Node, Obstacle, Role, Workload, WorkloadSpec,
@@ -48,14 +49,6 @@ const EXAMINED_WITHIN: Duration = Duration::from_secs(5);
 const PAUSE_AFTER_HANG: Duration = Duration::from_secs(600);
 /// How long an examination waits until this host has decrypted new secrets.
 const DECRYPTED_WITHIN: Duration = Duration::from_secs(2);
-
-/// What starts on this host go by.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Findings {
-    /// All workloads up to this version are examined.
-    pub through: u64,
-    pub blocked: BTreeSet<String>,
-}
 
 /// A workload that this host may get.
 struct Known {

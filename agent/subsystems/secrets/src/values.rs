@@ -23,6 +23,11 @@ impl Values {
         self.0.get(name).map(|value| &value.content).ok_or_else(|| secrets::NOT_ON_HOST.with(&[&name]))
     }
 
+    #[must_use]
+    pub fn versions(&self) -> BTreeMap<String, u64> {
+        self.0.iter().map(|(name, value)| (name.clone(), value.version)).collect()
+    }
+
     /// The highest version of these secrets. Zero if the host has none of them.
     pub fn newest_of<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> u64 {
         names

@@ -6,6 +6,7 @@ use crate::{
 };
 use cluster_core::{
     health::Judge,
+    host::Wanted,
     ids::InstanceId,
     ledger::{CheckSpec, Probe},
     text::Text,
@@ -85,6 +86,13 @@ pub struct CheckSubject<'s> {
 pub struct Process {
     pub env: BTreeMap<String, String>,
     pub user: Option<String>,
+}
+
+impl Process {
+    #[must_use]
+    pub fn of(wanted: &Wanted) -> Self {
+        Self { env: wanted.environment(), user: wanted.spec.exec.user.clone() }
+    }
 }
 
 struct Watched {

@@ -57,12 +57,6 @@ pub fn read(lines: &[Text], outcome: &Outcome, rules: &Rules) -> LastWords {
     LastWords { clue: killed.or(mistake).or_else(|| reason(lines, rules)), lines: masked }
 }
 
-/// Whether the guard has found that the program put itself into the background.
-#[must_use]
-pub fn went_to_background(words: &LastWords) -> bool {
-    words.lines.last().is_some_and(|line| line.has(starts::WENT_TO_BACKGROUND))
-}
-
 /// Whether `env`, a shell or `sleep` complains of a word that ends with a carriage return. A line of advice may follow.
 fn tells_of_carriage_return(line: &str) -> bool {
     let complaints =

@@ -8,7 +8,7 @@ use crate::{
 };
 use cluster_core::{
     ids::{Generation, NodeId},
-    ledger::{Body, DataPlace, Feature, InstanceState, Ledger, LeftData, Mark, Slot, Workload},
+    ledger::{Body, DataPlace, Feature, InstanceState, Ledger,  Mark, Slot, Workload},
     time::WallTime,
 };
 use holdfast_backup::Settings;
@@ -83,18 +83,6 @@ impl UnsavedData {
     }
 }
 
-/// Whether this node has data of the slot that isn't saved.
-#[must_use]
-pub fn is_here(slot: &Slot, here: Here<'_>) -> bool {
-    slot.data.as_ref().is_some_and(|newest| newest.node == here.node && !newest.saved)
-        || slot.left.iter().any(|left| is_unsaved_here(left, here))
-}
-
-/// A host that was removed, or whose cluster was restored, has its name again but another id.
-fn is_unsaved_here(left: &LeftData, here: Here<'_>) -> bool {
-    (left.node == here.node || left.node_name == here.name) && left.snapshot.is_none()
-}
-
 fn jobs(
     ledger: &Ledger,
     workload: &Workload,
@@ -119,7 +107,7 @@ fn jobs(
         let job = Job { command: "last-backup", settings, variables: variables.clone(), after, order };
         jobs.push((newest.generation, job));
     }
-    let left = slot.left.iter().filter(|left| is_unsaved_here(left, here));
+    let left = slot.left.iter().filter(|left| left.is_unsaved_on(here.node, here.name));
     for (left, settings) in left.filter_map(|left| Some((left, settings(left.generation, &left.path)?))) {
         let job = Job {
             command: "save-left",

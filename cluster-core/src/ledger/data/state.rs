@@ -154,3 +154,11 @@ pub enum DataRole {
     /// The same, and it is back on a drained node, since the next node couldn't start it. The drain doesn't end it again.
     Returned,
 }
+
+impl LeftData {
+    /// A host that was removed, or whose cluster was restored, has its name again but another id.
+    #[must_use]
+    pub fn is_unsaved_on(&self, node: NodeId, name: &str) -> bool {
+        (self.node == node || self.node_name == name) && self.snapshot.is_none()
+    }
+}

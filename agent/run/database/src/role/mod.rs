@@ -14,11 +14,11 @@ mod tests;
 use crate::{
     background::is_over,
     engine::{Availability, Engine, Position},
-    protocol::{Message, STAYS_DOWN},
+    protocol::Message,
     say,
 };
 use cluster_core::{
-    database::duty::{Duty, Lead, Source},
+    database::duty::{Duty, Lead, STAYS_DOWN, Source},
     ids::{Generation, LeaseEpoch},
     ledger::{ServerReport, ServerState},
 };

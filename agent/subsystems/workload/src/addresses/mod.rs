@@ -7,7 +7,7 @@ use cluster_core::ledger::{AddressProblem, AddressStatus};
 use commands::Commands;
 use holder::Holder;
 use holdfast_guard::address::protocol::{CONFIRM_EVERY, Held, Order};
-use std::{io, path::PathBuf};
+use std::{collections::BTreeMap, io, path::PathBuf};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, sleep_until},
@@ -41,12 +41,14 @@ impl Addresses {
         self.orders.send_if_modified(|known| known.replace(orders).as_ref() != known.as_ref());
     }
 
-    /// What this host has of the addresses of a workload.
-    #[must_use]
-    pub fn statuses(&self, workload: &str) -> Option<Vec<AddressStatus>> {
-        let held = self.held.borrow();
-        let of_workload = held.as_ref()?.iter().filter(|held| held.workload == workload);
-        Some(of_workload.map(|held| held.status.clone()).collect())
+    /// What this host has of the addresses of each workload, if that has changed since the last call.
+    pub fn changed_statuses(&mut self) -> Option<BTreeMap<String, Vec<AddressStatus>>> {
+        let held = self.held.borrow_and_update();
+        let mut statuses: BTreeMap<String, Vec<AddressStatus>> = BTreeMap::new();
+        for Held { workload, status, .. } in held.as_ref().filter(|_| held.has_changed())? {
+            statuses.entry(workload.clone()).or_default().push(status.clone());
+        }
+        Some(statuses)
     }
 }
 

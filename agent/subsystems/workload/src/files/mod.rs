@@ -5,6 +5,7 @@ mod reload;
 
 use crate::health_checks::Process;
 use cluster_core::{
+    host::Installed,
     ledger::{FileSource, FileSpec, ReloadSpec, WorkloadSpec},
     text::{Text, ToText as _, catalogue::files},
 };
@@ -21,13 +22,6 @@ pub struct Installation {
     pub values: Arc<Values>,
     pub spec: WorkloadSpec,
     pub process: Process,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Installed {
-    pub has_changed_files: bool,
-    /// The highest version of the secrets that were used.
-    pub secrets_through: u64,
 }
 
 async fn blocking<T: Send + 'static>(

@@ -1,0 +1,114 @@
+//! Stops instances. One that stops by plan keeps serving until its clients have noticed.
+
+use super::{
+    Effect, Host, LastSnapshot, Notice, Turn,
+    desired::instances_here,
+    instance::{Origin, State},
+};
+use crate::{
+    ids::InstanceId,
+    instance::Event as SlotEvent,
+    ledger::{Feature, Ledger},
+    text::catalogue::starts,
+};
+use core::time::Duration;
+
+/// How long a stop waits for those of the workloads that start after it.
+const SUCCESSORS_STOP_WITHIN: Duration = Duration::from_secs(30);
+
+impl Host {
+    /// Tells the guards of processes how they are stopped by now. A change of that restarts no instance.
+    pub(super) fn update_stop_settings(&self, turn: &mut Turn<'_>, ledger: &Ledger) {
+        for (key, placement) in instances_here(ledger, self.node) {
+            // An instance that waits for its replacement keeps the settings that it has.
+            if let Some(workload) =
+                ledger.workloads.get(&key.0).filter(|workload| !workload.is_outdated(placement))
+                && workload.spec.driver.capabilities().runs_host_command
+                && let Some(live) =
+                    self.live_placement(&key).filter(|live| live.generation == placement.generation)
+                && let Some(instance) = self.slots[&key].machine.live_instance()
+            {
+                // The signal of another version may be meant for another program.
+                let sets_signal = live.version == placement.version;
+                turn.emit(Effect::SetStop { instance, recovery: workload.spec.recovery, sets_signal });
+            }
+        }
+    }
+
+    pub(super) fn stop_all(&mut self, turn: &mut Turn<'_>) {
+        self.is_stopping = true;
+        self.review.seen = None;
+        self.step_slots(turn, |_, _, _| Some(SlotEvent::Desired(None)));
+        for id in self.unidentified() {
+            self.stop(turn, id);
+        }
+    }
+
+    /// Stops an instance, after its `drain_wait` if it serves.
+    pub(super) fn drain_and_stop(&mut self, turn: &mut Turn<'_>, id: InstanceId) {
+        let instance = &self.instances[&id];
+        let wanted = self.wanted_of(id).filter(|_| instance.serves());
+        let wait =
+            wanted.map(|wanted| wanted.spec.drain_wait(wanted.current.others_serve)).unwrap_or_default();
+        let Some(process) = instance.running().filter(|_| !wait.is_zero() || self.awaits_successors(id))
+        else {
+            return self.stop(turn, id);
+        };
+        turn.note(self.key_of(id), id, Notice::Drains(wait));
+        self.instance_mut(id).enter(State::Draining { process, until: turn.now.raw + wait });
+    }
+
+    /// Stops go in the reverse order of `after`: in the cluster, and on this host when its agent stops everything.
+    fn awaits_successors(&self, id: InstanceId) -> bool {
+        let Some(key) = self.key_of(id).filter(|_| self.instances[&id].health.is_healthy()) else {
+            return false;
+        };
+        let mut beside = self.instances.keys().filter_map(|other| self.wanted_of(*other));
+        self.wanted.get(key).is_some_and(|wanted| wanted.current.awaits_successors)
+            || (self.is_stopping && beside.any(|other| other.spec.after.contains(&key.0)))
+    }
+
+    pub(super) fn stop_drained(&mut self, turn: &mut Turn<'_>) {
+        let now = turn.now.raw;
+        let is_due = |id: &InstanceId| match *self.instances[id].state() {
+            State::Draining { until, .. } if self.awaits_successors(*id) => {
+                now >= until + SUCCESSORS_STOP_WITHIN
+            }
+            State::Draining { until, .. } => now >= until,
+            _ => false,
+        };
+        for id in self.instances.keys().copied().filter(is_due).collect::<Vec<_>>() {
+            self.stop(turn, id);
+        }
+    }
+
+    pub(super) fn stop(&mut self, turn: &mut Turn<'_>, id: InstanceId) {
+        turn.has_changes = true;
+        let instance = self.instance_mut(id);
+        match instance.state() {
+            State::Waiting { .. } | State::Installing => {
+                return self.end_start(turn, id, starts::START_CANCELLED.text());
+            }
+            State::Launched | State::Running { .. } | State::Draining { .. } => {
+                instance.enter(State::Stopping { process: instance.process() });
+            }
+            State::Stopping { .. } | State::Unproven { .. } => {}
+        }
+        // The client process of an engine needs a little longer than the service.
+        let of_process =
+            self.wanted_of(id).filter(|wanted| wanted.spec.driver.capabilities().runs_host_command);
+        let timeout = of_process.map(|wanted| Duration::from_millis(wanted.spec.recovery.stop_timeout_ms));
+        turn.emit(Effect::Stop { instance: id, timeout, last_snapshot: self.last_snapshot(id) });
+    }
+
+    fn last_snapshot(&self, id: InstanceId) -> LastSnapshot {
+        let Some(wanted) = self.wanted_of(id) else { return LastSnapshot::AsAtStart };
+        let Some(data) = wanted.spec.storage.snapshots() else { return LastSnapshot::AsAtStart };
+        let keeps_path = match &self.instances[&id].origin {
+            Origin::Started { data_path: Some(path) } => *path == data.path,
+            // At earlier feature levels the path may have changed in place.
+            _ => self.has(Feature::NewestData),
+        };
+        if wanted.stays && keeps_path { LastSnapshot::Skipped } else { LastSnapshot::WithPresentSettings }
+    }
+}

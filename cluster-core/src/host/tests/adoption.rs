@@ -1,0 +1,81 @@
+//! What a new agent does with what an earlier one has left.
+
+use super::*;
+
+const ENDED: [Report; 1] = [Report::Ended { exit: None }];
+/// The report about it was lost with its agent.
+const UNNAMED: InstanceId = InstanceId(u64::MAX);
+
+fn with_unreadable(instance: Option<InstanceId>) -> (Rig, InstanceId) {
+    let mut rig = Rig::placed(singleton("db"));
+    rig.script.report_running("db", 0);
+    let instance = instance.unwrap_or(rig.script.placement("db", 0).instance);
+    rig.step(Event::Found(instance, Found::Unreadable("it is damaged".into())));
+    (rig, instance)
+}
+
+#[test]
+fn an_unreadable_instance_keeps_the_slot_that_the_ledger_names() {
+    let (mut rig, instance) = with_unreadable(None);
+    assert!(rig.host.needs_lease(), "its guard needs the lease until the ledger is known");
+    assert_eq!(rig.host.notes(), ["it is damaged"]);
+    rig.show_ledger();
+    assert!(rig.launched.is_empty() && rig.stopped.is_empty());
+
+    rig.stop_workload("db");
+    assert_eq!(rig.take_reports(), []);
+    rig.exit(instance, Cause::Stopped);
+    assert_eq!(rig.take_reports(), ENDED);
+    assert!(rig.host.notes().is_empty());
+}
+
+#[test]
+fn an_instance_that_the_ledger_does_not_name_holds_up_starts() {
+    let (mut rig, _) = with_unreadable(Some(UNNAMED));
+    rig.show_ledger();
+    assert_eq!(rig.stopped, [UNNAMED]);
+    assert_eq!(rig.take_reports(), [], "it may be what is placed here");
+    rig.exit(UNNAMED, Cause::Stopped);
+    rig.show_ledger();
+    assert_eq!(rig.launched.len(), 1);
+}
+
+#[test]
+fn an_instance_that_the_ledger_does_not_name_holds_up_the_reports_of_ends() {
+    let (mut rig, _) = with_unreadable(Some(UNNAMED));
+    rig.stop_workload("db");
+    assert_eq!(rig.take_reports(), [], "it may be what is to be stopped");
+    rig.exit(UNNAMED, Cause::Stopped);
+    assert_eq!(rig.take_reports(), ENDED);
+}
+
+#[test]
+fn a_recorded_end_is_reported_once_and_its_generation_never_starts_again() {
+    let script = Rig::placed(singleton("db")).script;
+    let end = RecordedEnd { generation: script.placement("db", 0).generation, is_completed: false };
+    let mut rig = Rig::after(script, [(("db".to_owned(), 0), end)].into(), Stored::default());
+    rig.show_ledger();
+    rig.wait(2_000);
+    rig.show_ledger();
+    assert_eq!(rig.take_reports(), ENDED);
+}
+
+#[test]
+fn after_a_boot_without_a_leader_only_instances_without_a_lease_start() {
+    for (spec, starts) in [(replicas("web", 2), 1), (singleton("db"), 0)] {
+        let mut earlier = Rig::placed(spec);
+        earlier.start();
+        let stored = Stored {
+            is_of_this_boot: false,
+            rules: earlier.host.rules(),
+            wanted: earlier.host.wanted().clone(),
+        };
+        let mut rig = Rig::after(earlier.script, BTreeMap::new(), stored);
+        for (ms, launched) in [(0, 0), (29_000, 0), (1_000, starts)] {
+            rig.wait(ms);
+            rig.step(Event::Leaderless(true));
+            rig.step(Event::Leases(rig.host.epochs()));
+            assert_eq!(rig.launched.len(), launched);
+        }
+    }
+}
