@@ -76,6 +76,27 @@ fn the_promotion_of_a_disk_with_old_data_is_found() {
     assert!(first_broken(1..40, &with_database(Break::NoCopyIds), is_loss).is_some());
 }
 
+#[test]
+fn a_service_on_a_volume_keeps_its_flushes_and_recovers() {
+    let outcomes = [1, 2, 3].map(|seed| run(seed, &Options { volume: true, ..Options::default() }));
+    for Outcome { seed, violation, .. } in &outcomes {
+        assert_eq!(*violation, None, "cargo sim --volume --seed {seed}");
+    }
+    assert!(outcomes.iter().any(|outcome| outcome.stats.mounts > 1));
+}
+
+#[test]
+fn a_flush_that_no_other_copy_has_is_found() {
+    let options = Options { volume: true, put_back: Break::UnconfirmedFlushes, ..Options::default() };
+    assert!(first_broken(1..40, &options, |violation| violation.promise == "no flush is lost").is_some());
+}
+
+#[test]
+fn a_pause_that_waits_for_a_replaced_lease_is_found() {
+    let options = Options { put_back: Break::KeepsFormerPages, ..short() };
+    assert!(first_broken(1..40, &options, |violation| violation.promise == "no useless pause").is_some());
+}
+
 /// More seeds, and tests of the simulator's checkers.
 mod slow {
     use super::*;

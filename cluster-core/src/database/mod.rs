@@ -5,13 +5,14 @@
 //! `copies` whether a host still has the data that the ledger relies on, `standbys` which standby is best, `steps` what
 //! the leader writes next, and `troubles` what people are told. `archive` schedules the continuous backup, `restore` a
 //! restore in place, and `upgrade` a change of the major version. `volume` applies the same roles to replicated data
-//! directories.
+//! directories. `server` is the other side: how the server of a database carries out its duty.
 
 pub mod archive;
 pub mod copies;
 mod differences;
 pub mod duty;
 pub mod restore;
+pub mod server;
 mod standbys;
 pub mod steps;
 pub mod succession;

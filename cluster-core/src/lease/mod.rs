@@ -8,6 +8,7 @@
 //! Deciding which nodes are dead, placement, the network and writing the deadline page are elsewhere.
 
 mod acknowledgements;
+mod former_pages;
 mod guard;
 mod holder;
 mod kind;
@@ -18,6 +19,7 @@ mod quorum;
 pub use acknowledgements::{
     Account, Acknowledgements, Fact, Refusal, RenewalAnswer, RenewalVerdict, affects_leases,
 };
+pub use former_pages::FormerPages;
 pub use guard::{KILL_BEFORE, Page, accept, has_room, kill_at};
 pub use holder::{Effect, Event, Grant, Holder, Renewal};
 pub use kind::{LONG_LEASE, LONG_LEASE_MS, LeaseKind, length_of};

@@ -1,6 +1,6 @@
 //! The protocol that mirrors the blocks of a volume to other hosts (`docs/internals/adr/0021-volumes.md`).
 //!
-//! Each copy of a volume has a [`Server`]. The ledger's roles reach it as [`Order`]s. It acts on its image by
+//! Each copy of a volume has a [`Server`]. `role` turns the ledger's duties into its [`Order`]s. It acts on its image by
 //! [`Operation`]s, and on other servers by messages. The type `D` is a buffer of whole blocks that is cheap to clone.
 
 mod disk;
@@ -8,6 +8,7 @@ mod image;
 mod layout;
 mod message;
 mod primary;
+pub mod role;
 mod server;
 mod standby;
 #[cfg(test)]

@@ -3,9 +3,8 @@
 use holdfast_tests::{
     model,
     sim::{
-        Break, Options, Outcome, Stats, run,
+        Break, Options, Outcome, Stats, blocks, run,
         scale::command::{self, USAGE, command},
-        volume,
     },
 };
 use std::{
@@ -21,14 +20,14 @@ use std::{
 struct Arguments {
     seeds: Range<u64>,
     options: Options,
-    is_volume: bool,
+    is_of_blocks: bool,
     /// The name after `--break`.
     mistake: Option<String>,
 }
 
 fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
     let (mut seeds, mut options) = (0..0, Options::default());
-    let mut is_volume = false;
+    let mut is_of_blocks = false;
     let mut mistake = None;
     while let Some(word) = words.next() {
         let mut value = || words.next().ok_or(format!("{word} needs a value\n{USAGE}"));
@@ -43,20 +42,22 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
                 seeds = number(first)?..number(end)?;
             }
             "--break" => mistake = Some(value()?),
-            "--volume" => is_volume = true,
+            "--blocks" => is_of_blocks = true,
+            "--volume" => options.volume = true,
             "--database" => options.database = true,
             "--trace" => options.trace = true,
             _ => return Err(format!("\"{word}\" isn't known\n{USAGE}")),
         }
     }
-    if let Some(name) = mistake.as_ref().filter(|_| !is_volume) {
+    if let Some(name) = mistake.as_ref().filter(|_| !is_of_blocks) {
         options.put_back = name.parse::<Break>()?;
     }
     options.database |= matches!(options.put_back, Break::NoCopyIds | Break::UnguardedPrimary);
+    options.volume |= options.put_back == Break::UnconfirmedFlushes;
     if seeds.is_empty() {
         return Err(format!("no seed was given\n{USAGE}"));
     }
-    Ok(Arguments { seeds, options, is_volume, mistake })
+    Ok(Arguments { seeds, options, is_of_blocks, mistake })
 }
 
 fn number(text: &str) -> Result<u64, String> {
@@ -79,7 +80,8 @@ fn run_seeds(arguments: &Arguments) -> Vec<Outcome> {
                     let outcome = run(seed, &arguments.options);
                     if let Some(violation) = &outcome.violation {
                         let database = if arguments.options.database { " --database" } else { "" };
-                        println!("cargo sim{database} --seed {seed}   # {violation}");
+                        let volume = if arguments.options.volume { " --volume" } else { "" };
+                        println!("cargo sim{database}{volume} --seed {seed}   # {violation}");
                     }
                     outcomes.lock().expect("no thread panics while it holds the lock").push(outcome);
                 }
@@ -124,8 +126,8 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    if arguments.is_volume {
-        return exit_code(volume::command(
+    if arguments.is_of_blocks {
+        return exit_code(blocks::command(
             arguments.seeds,
             arguments.mistake.as_deref(),
             arguments.options.trace,
@@ -164,6 +166,9 @@ fn main() -> ExitCode {
             all(|s| s.confirmed_records),
             all(|s| s.disk_swaps)
         );
+    }
+    if arguments.options.volume {
+        println!("{} mounts, {} flushes", all(|s| s.mounts), all(|s| s.flushes));
     }
     if let [only] = outcomes.as_slice() {
         println!("trace {:016x}", only.hash);

@@ -73,10 +73,9 @@ impl Disks {
         self.visible = Some(Data { label, wal });
     }
 
-    pub const fn mark(&mut self, generation: Generation) {
-        if let Some(data) = &mut self.visible {
-            data.label.generation = generation;
-        }
+    /// Installs a new database, with a system identifier of its own.
+    pub fn create(&mut self) {
+        self.install(DataMark { system: self.last_copy.0, generation: Generation(0) }, Wal::default());
     }
 
     pub fn label(&self) -> Option<Label> {

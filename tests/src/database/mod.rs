@@ -1,22 +1,20 @@
-//! A database server without I/O, for the simulator and the model. It carries out the real `Duty`, and writes the real
-//! `ServerReport`.
+//! A database server without I/O, for the simulator and the model: the real role, with an imitation of PostgreSQL.
 //!
-//! `server` mirrors `agent/run/database/src/role/`, and `primary` the engine's proof that a standby confirms. A change to the
-//! rules in either place needs the same change here.
+//! `primary` mirrors the engine's proof that a standby confirms. A change to that proof needs the same change here.
 //!
 //! Not modelled: `lose = "seconds"`, accepted losses, restores, adoption, stalled disks, and positions that are only a
 //! lower bound.
 
 mod data;
+mod engine;
 mod primary;
 mod promises;
 mod server;
-mod status;
 
 pub use data::Disks;
+pub use engine::{Reporting, Surroundings};
 pub use promises::{Commits, one_primary};
-pub use server::{Server, Surroundings};
-pub use status::{Reporting, Status};
+pub use server::Server;
 
 use crate::sim::genesis;
 use cluster_core::ledger::{DATABASE_PORT, DatabaseSpec, Kind, Storage, WorkloadSpec};

@@ -1,9 +1,10 @@
 //! A server that accepts writes: when it confirms a commit, and how it proves that a standby has all of them.
 
-use super::{data::Wal, status::Phase};
+use super::data::Wal;
 use cluster_core::{
     database::duty::Lead,
     ids::{Generation, NodeId},
+    ledger::{Leading, Standby},
 };
 use std::collections::BTreeMap;
 
@@ -50,7 +51,7 @@ impl Primary {
         }
     }
 
-    pub fn carry_out(&mut self, lead: &Lead, strict: bool, flushed: u64) -> Phase {
+    pub fn carry_out(&mut self, lead: &Lead, strict: bool, flushed: u64) -> Leading {
         self.commits_wait = match lead.confirmer {
             Some(standby) => CommitsWait::For(standby),
             None if strict => CommitsWait::Indefinitely,
@@ -59,11 +60,14 @@ impl Primary {
         if self.proven_round != lead.round {
             self.prove_round(lead, flushed);
         }
-        Phase::Leads {
-            generation: self.generation,
+        let streaming = Standby { streams: true, ..Standby::default() };
+        Leading {
             round: self.proven_round,
             reached: self.reached,
-            standbys: self.acknowledged.keys().copied().collect(),
+            is_source: true,
+            is_prepared: true,
+            standbys: self.acknowledged.keys().map(|node| (*node, streaming)).collect(),
+            ..Leading::default()
         }
     }
 

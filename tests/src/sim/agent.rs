@@ -11,11 +11,13 @@ use super::{
     runner::{GuardFile, GuardNews, Runner},
 };
 use cluster_core::{
-    ids::{BootId, Generation, Incarnation, InstanceId, LeaseEpoch, LogId, NodeId, RequestId, SessionId},
-    instance,
+    database::duty::Orders,
+    host::{self, Key, RecordedEnd, Stored},
+    ids::{BootId, Incarnation, InstanceId, LeaseEpoch, LogId, NodeId, RequestId, SessionId},
     leadership::{self, Leadership},
     lease::{
-        self, Account, Acknowledgements, Fact, Groups, Holder, Page, Renewal, RenewalVerdict, VoterConfig,
+        self, Account, Acknowledgements, Fact, FormerPages, Groups, Holder, Page, Renewal, RenewalVerdict,
+        VoterConfig,
     },
     ledger::{Body, Command, FEATURE_LEVEL, Ledger, NodeProfile},
     membership::{
@@ -40,7 +42,12 @@ pub struct Disk {
     pub pages: BTreeMap<LeaseEpoch, Page>,
     pub guards: BTreeMap<InstanceId, GuardFile>,
     /// The highest generation of each slot that was reported as ended. It is never started again.
-    pub ended: BTreeMap<(String, u32), Generation>,
+    pub ended: BTreeMap<Key, RecordedEnd>,
+    pub stored: Stored,
+    /// The keeper's part, which outlives the agent: its short epoch, and what has become of the earlier ones.
+    pub kept_epoch: LeaseEpoch,
+    pub former_pages: FormerPages<Page>,
+    pub revoked_pages: BTreeSet<LeaseEpoch>,
 }
 
 #[derive(Clone, Debug)]
@@ -129,6 +136,7 @@ pub enum Out {
     StopGuard {
         instance: InstanceId,
     },
+    Servers(BTreeMap<InstanceId, Orders>),
     /// `groups`: the voters whose majority has it.
     Committed {
         upto: u64,
@@ -162,6 +170,7 @@ pub struct Env<'a> {
     pub rng: &'a mut Rng,
     pub disk: &'a mut Disk,
     pub slow_disk: bool,
+    pub is_volume_mounted: bool,
     pub out: &'a mut Vec<Out>,
     pub put_back: Break,
 }
@@ -235,7 +244,7 @@ impl Agent {
         let holder = |session, timing| Holder::new(identity.node, identity.boot, session, timing);
         let holders =
             [holder(identity.session, LAN), holder(SessionId(!identity.session.0), LAN.for_long_lease())];
-        let runner = Runner::start(live, env);
+        let runner = Runner::start(&identity, live, env);
         let mut agent = Self {
             leadership: Leadership::new(identity.node, LAN, now),
             identity,
@@ -280,7 +289,7 @@ impl Agent {
                 }
             }
             Input::Replayed => self.open(env),
-            Input::Guard(news) => self.runner.news(&news, env),
+            Input::Guard(news) => self.runner.news(news, env),
             Input::Found(event) => self.gossip(event, env),
             Input::Order(body) => self.submit(body, env),
             Input::MoveVotes(voters) => self.move_votes(voters, env),
@@ -301,6 +310,7 @@ impl Agent {
         if self.ticks.is_multiple_of(2) {
             self.gossip(membership::Event::Tick, env);
             self.report_acknowledgements(env);
+            self.runner.step(host::Event::Tick, env);
             self.step_leadership(leadership::Event::Tick, env);
         }
         self.report_up(env);
@@ -418,6 +428,10 @@ impl Agent {
                     env.out.push(Out::Send { to: voter, msg: Msg::Renew(renewal) });
                 }
                 lease::Effect::Extend { epoch, deadline } => {
+                    if epoch.is_short() && epoch > env.disk.kept_epoch {
+                        let former = env.disk.pages.get(&core::mem::replace(&mut env.disk.kept_epoch, epoch));
+                        env.disk.former_pages.replace(former.map(|page| (page.epoch, *page)), epoch);
+                    }
                     env.disk.pages.insert(epoch, Page { epoch, boot: self.identity.boot, deadline });
                 }
                 lease::Effect::Expired { epoch } => env.out.push(Out::Note(format!("lease {epoch} expired"))),
@@ -431,7 +445,7 @@ impl Agent {
         let mine = self.ledger.nodes.get(&self.identity.node).filter(|n| n.boot == self.identity.boot);
         let epochs = mine.map_or([LeaseEpoch::NONE; 2], |node| [node.epoch, node.long_epoch]);
         let me = self.identity.node;
-        let mut held = Vec::new();
+        let mut held = BTreeSet::from([LeaseEpoch::NONE]);
         for (holder, epoch) in epochs.into_iter().enumerate() {
             let event = match epoch {
                 LeaseEpoch::NONE => lease::Event::Withdrawn,
@@ -452,13 +466,7 @@ impl Agent {
             let deadline = self.holders[holder].deadline(env.clocks);
             held.extend(deadline.filter(|deadline| lease::has_room(*deadline, env.clocks)).map(|_| epoch));
         }
-        // Nothing starts without a lease by a copy of the ledger that is older than this process.
-        let is_known = self.ledger.nodes.get(&me).is_some_and(|node| node.session == self.identity.session);
-        held.extend(is_known.then_some(LeaseEpoch::NONE));
-        let reports = self.runner.settle(&self.ledger, me, &held, env);
-        for body in reports {
-            self.submit(body, env);
-        }
+        self.update_host(held, env);
     }
 }
 
@@ -477,21 +485,4 @@ fn record(identity: &ProcessIdentity, incarnation: u64) -> MemberRecord {
         role: cluster_core::ledger::Role::Member,
         version: String::new(),
     }
-}
-
-/// The slot's placement in the form that the instance state machine takes.
-#[must_use]
-pub fn desired(placement: &cluster_core::ledger::Placement) -> Option<instance::Placement> {
-    placement.evicted.is_none().then(|| instance::Placement {
-        generation: placement.generation,
-        epoch: placement.epoch,
-        version: placement.version,
-        restart: instance::Policy {
-            attempts: 5,
-            window: Duration::from_secs(60),
-            backoff_min: Duration::from_millis(200),
-            backoff_max: Duration::from_secs(2),
-        },
-        completes: false,
-    })
 }

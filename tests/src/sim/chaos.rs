@@ -5,10 +5,12 @@
 //! moment; a node returns beside pages of an earlier epoch and is cut off again; work is moved after a confirmed stop,
 //! and its old node restarts before it learns of that. Those that concern a change of voters are in `votes`.
 //!
-//! `away` has those for instances that outlive the short lease, and `database` those for databases.
+//! `away` has those for instances that outlive the short lease, `database` those for databases and volumes, and `commands`
+//! what operators order.
 //! Not here: what must hold (`check`).
 
 mod away;
+mod commands;
 mod database;
 mod votes;
 
@@ -133,7 +135,8 @@ impl World {
     pub(super) fn heal(&mut self) {
         self.trace(|| "all faults end".to_owned());
         self.net.heal();
-        self.database.order_delays.clear();
+        self.links.delays.clear();
+        self.undo_commands();
         for node in genesis::nodes() {
             self.host(node).slow_disk_until = Instant::ZERO;
             self.resume(node);
@@ -211,6 +214,7 @@ impl World {
         for instance in guards {
             self.guard_ends(id, instance, ran(Cause::GuardLost));
         }
+        self.volume.lose_cache(id, &mut self.rng);
         let down = self.rng.ms(300, 7_000);
         self.after(down, Event::Boot { host: id });
     }

@@ -6,15 +6,18 @@ use super::{
     Break,
     agent::{Agent, Input, ProcessIdentity},
     chaos::Later,
+    check::Violation,
     clock::Clock,
     genesis,
     guard::{FREEZE_FOR, Guard},
     runner::GuardNews,
+    volume,
     world::{Event, TICK, World, ran},
 };
 use cluster_core::{
     ids::{BootId, InstanceId, NodeId, SessionId},
     instance::{Cause, Outcome as Ending},
+    ledger::service_of_volume,
 };
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -62,6 +65,7 @@ impl World {
         let host = self.host(id);
         host.up = true;
         host.boot = boot;
+        host.disk.stored.is_of_this_boot = false;
         host.clock = Clock::new(&mut rng, now, Duration::from_secs(1));
         let boots = host.boots;
         self.trace(|| format!("n{} boots", id.0));
@@ -93,13 +97,15 @@ impl World {
 
     pub(super) fn guard_start(&mut self, id: NodeId, instance: InstanceId) {
         self.read_page(id, instance);
-        let now = self.now;
-        let host = self.host(id);
-        let clocks = host.clock.read(now);
+        let host = self.hosts.get_mut(&id).expect("one of the five");
+        let clocks = host.clock.read(self.now);
         let Some(guard) = host.guards.get_mut(&instance) else { return };
         if !guard.has_time(clocks) {
             self.guard_ends(id, instance, ran(Cause::Deadline));
             return;
+        }
+        if guard.key.0 == volume::SERVICE && !self.volume.admit(id, instance) {
+            return self.guard_ends(id, instance, Ending::StartFailed("the volume isn't mounted".into()));
         }
         guard.running = true;
         let (key, placement) = (guard.key.clone(), guard.placement);
@@ -109,6 +115,8 @@ impl World {
         self.executes(id, instance);
         if key.0 == crate::database::NAME {
             self.database.start_server(id, instance);
+        } else if service_of_volume(&key.0).is_some() {
+            self.volume.start_server(id, instance);
         }
         self.notify_agent(id, GuardNews::Started { instance });
     }
@@ -150,7 +158,30 @@ impl World {
         !(is_stopped && put_back == Break::ThawBeforeTimer)
     }
 
+    /// The keeper revokes the pages of former epochs, and a guard ends the pause that waits for one of them.
+    fn end_useless_pause(&mut self, id: NodeId, instance: InstanceId) {
+        let host = self.hosts.get_mut(&id).expect("one of the five");
+        let Some(guard) = host.guards.get(&instance).filter(|guard| guard.is_frozen && !host.guards_stopped)
+        else {
+            return;
+        };
+        let (epoch, clocks) = (guard.placement.epoch, host.clock.read(self.now));
+        if self.options.put_back != Break::KeepsFormerPages {
+            let expired = host.disk.former_pages.take_expired(clocks, |page| page.deadline);
+            host.disk.revoked_pages.extend(expired.iter().map(|page| page.epoch));
+        }
+        if host.disk.revoked_pages.contains(&epoch) {
+            self.guard_ends(id, instance, ran(Cause::Deadline));
+        } else if host.disk.kept_epoch > epoch
+            && host.disk.pages.get(&epoch).is_some_and(|page| page.deadline.is_over(clocks))
+        {
+            let what = format!("{} on n{} waits for the lease {epoch}, which is replaced", guard.key.0, id.0);
+            self.violation.get_or_insert(Violation { promise: "no useless pause", what });
+        }
+    }
+
     pub(super) fn read_page(&mut self, id: NodeId, instance: InstanceId) {
+        self.end_useless_pause(id, instance);
         if !self.host(id).guards_stopped && self.pause_if_due(id, instance) {
             self.arm_timer(id, instance);
         }
@@ -178,6 +209,7 @@ impl World {
     pub(super) fn guard_ends(&mut self, id: NodeId, instance: InstanceId, outcome: Ending) {
         let Some(guard) = self.host(id).guards.remove(&instance) else { return };
         self.database.remove_server(instance);
+        self.leave_volume(instance);
         if guard.running {
             self.at_most_once.ended(&guard.key.0, instance);
             self.trace(|| {

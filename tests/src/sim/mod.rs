@@ -1,12 +1,15 @@
 //! The simulator: five nodes with the core's real state machines in a virtual world. The seed determines everything.
 //!
 //! Real: membership, leadership with all its parts, leases (their holder, the records of voters, the guard's rule), the
-//! ledger, and instance slots. Simulated: the network, clocks, disks, processes, guards, and Raft (see raft.rs). `check`
-//! has one checker for each promise. Not here: sockets, real time and load, which the lab tests.
+//! ledger, the hosts, the roles of servers, and the protocol of volumes. Simulated: the network, clocks, disks, processes,
+//! guards, PostgreSQL, and Raft (see raft.rs). `check` has one checker for each promise. Not here: sockets, real time and
+//! load, which the lab tests.
 //!
-//! With `Options::database`, the cluster runs a database with standbys (`database/`).
+//! The cluster runs plain services, or a database with standbys (`database/`) and a service on a volume (`volume/`).
+//! `blocks/` and `scale/` are simulators of their own.
 
 mod agent;
+pub mod blocks;
 mod chaos;
 pub mod check;
 mod clock;
@@ -23,8 +26,9 @@ mod raft;
 pub(crate) mod rng;
 mod runner;
 pub mod scale;
+mod server_link;
 mod streams;
-pub mod volume;
+mod volume;
 mod voters;
 mod world;
 
@@ -41,7 +45,7 @@ pub enum Break {
     GuardAcceptsAnyEpoch,
     /// A restarted voter answers renewals from its snapshot, before it has read its log.
     VoterAcksBeforeReplay,
-    /// After a restart a node doesn't remember which generations it reported as ended.
+    /// After a restart a node goes by its old ledger, and doesn't remember which generations it reported as ended.
     ForgetsEndedGenerations,
     /// The leader counts promises of the voters before the last change, instead of those after it.
     RemovedVotersPromise,
@@ -69,10 +73,14 @@ pub enum Break {
     NoCopyIds,
     /// A database server becomes the primary without its guard watching the lease.
     UnguardedPrimary,
+    /// The keeper doesn't revoke the page of a replaced epoch.
+    KeepsFormerPages,
+    /// The flushes of a volume don't wait for the confirming copy.
+    UnconfirmedFlushes,
 }
 
 /// The names on the command line. The models have the same names for the same mistakes.
-pub const BREAKS: [(&str, Break); 16] = [
+pub const BREAKS: [(&str, Break); 18] = [
     ("guard-accepts-any-epoch", Break::GuardAcceptsAnyEpoch),
     ("voter-acks-before-replay", Break::VoterAcksBeforeReplay),
     ("forgets-ended-generations", Break::ForgetsEndedGenerations),
@@ -89,6 +97,8 @@ pub const BREAKS: [(&str, Break); 16] = [
     ("thaw-before-timer", Break::ThawBeforeTimer),
     ("no-copy-ids", Break::NoCopyIds),
     ("unguarded-primary", Break::UnguardedPrimary),
+    ("keeps-former-pages", Break::KeepsFormerPages),
+    ("unconfirmed-flushes", Break::UnconfirmedFlushes),
 ];
 
 impl FromStr for Break {
@@ -108,6 +118,8 @@ pub struct Options {
     pub put_back: Break,
     /// The cluster runs a database, and more faults concern its servers and disks.
     pub database: bool,
+    /// The same for a service on a volume.
+    pub volume: bool,
     /// Prints every event.
     pub trace: bool,
     /// How long faults occur. Then all of them end.
@@ -121,6 +133,7 @@ impl Default for Options {
         Self {
             put_back: Break::Nothing,
             database: false,
+            volume: false,
             trace: false,
             trouble: Duration::from_secs(40),
             calm: Duration::from_secs(25),

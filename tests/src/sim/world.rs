@@ -15,13 +15,15 @@ use super::{
     net::Net,
     raft::log::Payload,
     rng::Rng,
+    server_link::ServerLinks,
+    volume::{self, VolumeWorld},
 };
 use cluster_core::{
     ids::{BootId, Generation, InstanceId, LogId, NodeId},
     instance::{Cause, Exit, Outcome as Ending},
     lease::Groups,
     lease::LONG_LEASE,
-    ledger::Body,
+    ledger::{Body, volume_name},
     time::Instant,
 };
 use core::time::Duration;
@@ -50,6 +52,7 @@ pub(super) enum Event {
     GuardKill { host: NodeId, instance: InstanceId, armed: u64 },
     GuardStopped { host: NodeId, instance: InstanceId },
     DatabaseTick,
+    VolumeTick,
     Chaos,
     Later(Later),
     Heal,
@@ -103,6 +106,9 @@ pub struct Stats {
     pub confirmed_records: u64,
     /// Data disks that vanished or returned.
     pub disk_swaps: u64,
+    /// Of the volume.
+    pub mounts: u64,
+    pub flushes: u64,
 }
 
 /// The outcome of a run.
@@ -122,6 +128,8 @@ pub(super) struct World {
     pub hosts: BTreeMap<NodeId, Host>,
     pub net: Net,
     pub database: DatabaseWorld,
+    pub volume: VolumeWorld,
+    pub links: ServerLinks,
     pub stats: Stats,
     queue: BinaryHeap<Reverse<(Instant, u64)>>,
     events: BTreeMap<u64, Event>,
@@ -143,6 +151,11 @@ pub fn run(seed: u64, options: &Options) -> Outcome {
     if world.violation.is_none() && world.awaits_long_lease() {
         // A long lease that was revoked late must still run out.
         world.run_until(end + LONG_LEASE + options.calm);
+    }
+    if world.violation.is_none() && (options.database || options.volume) && world.verdict().is_err() {
+        // A stop that an agent has held during the faults may have arrived after the last start.
+        world.heal();
+        world.run_until(world.now + options.calm);
     }
     if world.violation.is_none()
         && let Some(node) = world.host_with_hidden_commits()
@@ -167,13 +180,13 @@ impl World {
         }
         let nodes = genesis::nodes();
         let votes = if rng.percent(60) { 3 } else { 5 };
-        let strict = options.database && rng.percent(25);
-        let specs = if options.database {
-            let servers = if rng.percent(50) { 2 } else { 3 };
-            vec![crate::database::workload(servers, strict)]
-        } else {
-            genesis::services()
-        };
+        let strict = rng.percent(25);
+        let servers = if rng.percent(50) { 2 } else { 3 };
+        let mut specs = Vec::from_iter(options.database.then(|| crate::database::workload(servers, strict)));
+        specs.extend(options.volume.then(|| volume::workload(servers, strict)));
+        if specs.is_empty() {
+            specs = genesis::services();
+        }
         let disk = genesis::disk(votes, specs);
         let beginning =
             disk.raft.log.entries_from(1).map(|(at, entry)| (at, entry.payload.clone())).collect();
@@ -183,6 +196,8 @@ impl World {
             hosts: BTreeMap::new(),
             net: Net::default(),
             database: DatabaseWorld::new(strict),
+            volume: VolumeWorld::new(),
+            links: ServerLinks::default(),
             stats: Stats::default(),
             queue: BinaryHeap::new(),
             events: BTreeMap::new(),
@@ -222,6 +237,9 @@ impl World {
         world.after(options.trouble, Event::Heal);
         if options.database {
             world.after(TICK, Event::DatabaseTick);
+        }
+        if options.volume {
+            world.after(TICK, Event::VolumeTick);
         }
         if has_long_outage {
             world.after(rng.ms(3_000, 15_000), Event::Later(Later::LongOutage));
@@ -287,6 +305,7 @@ impl World {
             Event::Chaos | Event::Later(_) => (12, 0, 0),
             Event::Heal => (13, 0, 0),
             Event::DatabaseTick => (14, 0, 0),
+            Event::VolumeTick => (15, 0, 0),
         };
         for word in [self.now.as_nanos(), kind, a, b] {
             self.hash = (self.hash ^ word).wrapping_mul(0x0000_0100_0000_01b3).rotate_left(7);
@@ -325,12 +344,14 @@ impl World {
                     self.guard_ends(host, instance, ran(Cause::Deadline));
                 }
             }
+            Event::GuardStopped { instance, .. } if self.volume.ask_to_stop(instance) => {}
             Event::GuardStopped { host, instance } => {
                 self.stop_server(instance);
                 self.guard_ends(host, instance, ran(Cause::Stopped));
             }
             Event::DatabaseTick => self.database_tick(),
-            Event::Chaos if self.options.database => self.database_chaos(),
+            Event::VolumeTick => self.volume_tick(),
+            Event::Chaos if self.options.database || self.options.volume => self.database_chaos(),
             Event::Chaos => self.chaos(),
             Event::Later(later) => self.chaos_later(later),
             Event::Heal => self.heal(),
@@ -381,6 +402,7 @@ impl World {
             rng: &mut self.rng,
             disk: &mut host.disk,
             slow_disk: host.slow_disk_until > now,
+            is_volume_mounted: self.volume.is_served_on(id),
             out,
             put_back,
         };
@@ -411,6 +433,7 @@ impl World {
                     let takes = self.rng.ms(2, 400);
                     self.after(takes, Event::GuardStopped { host: id, instance });
                 }
+                Out::Servers(orders) => self.send_orders(id, orders),
                 Out::Committed { upto, groups } => self.check_commit(id, upto, &groups),
                 Out::Asked { term, request } => self.confirmed.asked(self.now, id, term, request),
                 Out::Decided { term, request, body } => {
@@ -469,7 +492,18 @@ impl World {
             guards.any(|g| g.key == (name.to_owned(), index) && g.placement.generation == generation)
         };
         if self.options.database {
-            check::database_recovers(&leader.ledger, self.now.since(self.database.confirmed_at))?;
+            check::database_recovers(
+                &leader.ledger,
+                crate::database::NAME,
+                self.now.since(self.database.confirmed_at),
+            )?;
+        }
+        if self.options.volume {
+            check::database_recovers(
+                &leader.ledger,
+                &volume_name(volume::SERVICE),
+                self.now.since(self.volume.flushed_at),
+            )?;
         }
         check::it_ends(&leader.ledger, runs)?;
         let running = self.hosts.values().flat_map(|host| host.guards.values()).count();

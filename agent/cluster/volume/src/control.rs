@@ -4,7 +4,7 @@ use crate::settings::Certificate;
 use cluster_core::{
     ids::NodeId,
     ledger::Verification,
-    volume::{Order, Status},
+    volume::{Order, Status, role::Stream},
 };
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, net::SocketAddr, os::fd::RawFd, path::PathBuf};
@@ -77,12 +77,4 @@ pub struct IoReport {
     pub verification: Option<Verification>,
     /// Some of the blocks in which that comparison has found differences.
     pub differing_samples: Vec<u64>,
-}
-
-/// How far a standby is with its primary.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Stream {
-    Absent,
-    CatchingUp { percent: u32 },
-    CaughtUp,
 }

@@ -1,27 +1,26 @@
 //! `holdfast database-server`: the child of a guard, and the parent of a database's server. It outlives the agent, which
 //! sends it orders and passes its reports to the ledger.
 //!
-//! `role` carries out the orders, whatever the database is. `engine` is what it needs of a database, and `postgresql`
+//! `cluster_core::database::server` carries out the orders. Its `Engine` is what it needs of a database, and `postgresql`
 //! provides that. docs/internals/adr/0020-databases.md has the design.
 
 mod background;
 mod confinement;
 mod disk;
-mod engine;
 pub mod link;
 mod mount;
 pub mod postgresql;
 pub mod protocol;
-mod role;
 
-use cluster_core::{ids::LeaseEpoch, ledger::ServerReport};
-use holdfast_guard::role_lease;
+use cluster_core::{
+    database::server::{Pace, Role, RoleError},
+    ledger::ServerReport,
+};
+use holdfast_common::clock;
 use link::Link;
 use postgresql::{Postgresql, error::Error};
 use protocol::{Message, Settings, VARIABLE};
-use role::{Role, RoleError};
 use std::{
-    io,
     os::unix::net::UnixListener,
     process::ExitCode,
     sync::atomic::{AtomicBool, Ordering},
@@ -71,9 +70,7 @@ fn run(command: &str) -> Result<(), Box<dyn std::error::Error>> {
     let link = Link::start(UnixListener::bind(&settings.socket).map_err(Error::file(&settings.socket))?);
     let Some(first) = wait_until_way_is_clear(&settings, &link) else { return Ok(()) };
     let settings = settings.following(&first.orders);
-    let mut role = Role::new(Postgresql::open(&settings, &first)?, role_lease::ask);
-    role.order(first);
-    Ok(serve(role, &link, &settings)?)
+    Ok(serve(Postgresql::open(&settings, &first)?, first, &link, &settings)?)
 }
 
 /// An attempt to clear the way that has failed.
@@ -117,20 +114,30 @@ fn wait_until_way_is_clear(settings: &Settings, link: &Link) -> Option<Message> 
 }
 
 fn serve(
-    mut role: Role<Postgresql, impl FnMut(LeaseEpoch) -> io::Result<bool>>,
+    mut engine: Postgresql,
+    mut newest: Message,
     link: &Link,
     settings: &Settings,
 ) -> Result<(), RoleError<Error>> {
-    let (mut last, mut changed_at) = (ServerReport::default(), Instant::now());
+    let mut role = Role::default();
+    role.note_orders(&newest.orders, newest.checksum(), newest.download.clone());
+    let mut last = ServerReport::default();
+    let mut changed_at = Instant::now();
+    let mut pace = Pace::Changing;
     while !IS_TO_STOP.load(Ordering::Relaxed) {
-        let is_changing = role.is_changing() && changed_at.elapsed() < CHANGING_FOR;
+        let is_changing = pace == Pace::Changing && changed_at.elapsed() < CHANGING_FOR;
         let message = link.receive(if is_changing { CHANGING_EVERY } else { SETTLED_EVERY });
         // Orders about the data of another major version are for the next run, which the ledger has ordered, too.
-        if let Some(message) = message.filter(|message| settings.following(&message.orders) == *settings) {
-            role.order(message);
+        if let Some(message) = message.filter(|message| settings.following(&message.orders) == *settings)
+            && !role.is_outdated(&message.orders.duty)
+        {
+            engine.configure(&message);
+            role.note_orders(&message.orders, message.checksum(), message.download.clone());
+            newest = message;
             changed_at = Instant::now();
         }
-        let report = role.step()?;
+        pace = role.step(clock::raw(), &newest.orders.duty, &mut engine)?;
+        let report = role.report().clone();
         if report != last {
             link.send(&report);
             // A primary renews its positions regularly, which is no change of its role.
@@ -140,6 +147,7 @@ fn serve(
             last = report;
         }
     }
-    link.send(&role.end()?);
+    role.end(&mut engine)?;
+    link.send(role.report());
     Ok(())
 }

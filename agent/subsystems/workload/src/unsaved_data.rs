@@ -8,7 +8,7 @@ use crate::{
 };
 use cluster_core::{
     ids::{Generation, NodeId},
-    ledger::{Body, DataPlace, Feature, InstanceState, Ledger,  Mark, Slot, Workload},
+    ledger::{Body, DataPlace, Feature, InstanceState, Ledger, Mark, Slot, Workload},
     time::WallTime,
 };
 use holdfast_backup::Settings;

@@ -111,7 +111,7 @@ impl RestorePoint {
 }
 
 /// What a recovery has found in its result.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RestoredState {
     /// `None` if it has replayed no transaction after the base backup.
     pub last_transaction_at: Option<WallTime>,
@@ -120,7 +120,7 @@ pub struct RestoredState {
 }
 
 /// The times to which the database can be restored, without a gap.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RestorableSpan {
     pub from: WallTime,
     /// `None`: the primary continues it.
@@ -136,7 +136,7 @@ impl RestorableSpan {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct BaseBackup {
     /// As pgBackRest names it.
     pub label: String,
@@ -146,7 +146,7 @@ pub struct BaseBackup {
 }
 
 /// What a repository has.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ArchiveContent {
     /// As in the `ArchiveSpec`.
     pub to: String,
@@ -156,7 +156,7 @@ pub struct ArchiveContent {
 }
 
 /// What a server says of the archive.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ArchiveReport {
     /// `None`: this server doesn't read the repository, or can't.
@@ -176,14 +176,14 @@ pub struct ArchiveReport {
     pub caught_up: Option<u64>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct BackupResult {
     pub order: u64,
     pub error: Option<String>,
 }
 
 /// One attempt to restore the newest backup, start it, and check it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RestoreTest {
     /// `ArchiveStatus::test_round` at its start.
     pub round: u64,

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// What a server says of itself. It is reported when it changes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ServerReport {
     pub state: ServerState,
     /// `None`: its directory is empty.
@@ -122,14 +122,14 @@ impl ServerReport {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct DataMark {
     pub system: u64,
     /// The newest generation of which it may have records. Zero: Holdfast hasn't run this data.
     pub generation: Generation,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ServerState {
     #[default]
     Starting,
@@ -161,7 +161,7 @@ pub enum ServerState {
 }
 
 /// What a primary says of its role.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Leading {
     /// The newest round that is in force, and whose standby has every commit.
     pub round: u64,
@@ -186,7 +186,7 @@ pub struct Leading {
 }
 
 /// A standby, as its primary sees it. The numbers are rounded, and zero while they are small.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Standby {
     /// It has caught up, and stores what it is sent.
     pub streams: bool,
@@ -203,7 +203,7 @@ pub struct Standby {
 }
 
 /// The certificate that a server shows.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ServerTls {
     #[default]
     Off,
@@ -214,7 +214,7 @@ pub enum ServerTls {
 }
 
 /// What must be the same on all hosts of a database.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ServerSoftware {
     /// Such as `15.18`.
     pub release: String,

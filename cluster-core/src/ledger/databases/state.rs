@@ -77,7 +77,7 @@ pub struct Roles {
 }
 
 /// What the next primary must know to continue an archive of the WAL.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ArchiveState {
     /// The highest timeline that a primary has used. An archive can't take a number twice.
     pub timeline: u32,

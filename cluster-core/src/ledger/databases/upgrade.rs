@@ -97,13 +97,13 @@ pub struct DataRoles {
 }
 
 /// What a server says of an upgrade.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct UpgradeReport {
     pub order: u64,
     pub result: UpgradeResult,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum UpgradeResult {
     /// Its host could run the new version.
     Checked,

@@ -104,7 +104,7 @@ impl WorkloadSpec {
 }
 
 /// What a volume's server reports, beside its role.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct VolumeReport {
     pub mount: MountState,
     /// The first pass of an adoption or a give-back is done, so the service may be stopped for the last one.
@@ -132,7 +132,7 @@ pub struct VolumeReport {
 }
 
 /// A restore or an import waits for free space in the volume.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SpaceRequest {
     pub free_bytes: u64,
     /// The primary's host can't grow a file system that is mounted.
@@ -165,7 +165,7 @@ impl VolumeReport {
     }
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum MountState {
     #[default]
     Unmounted,
@@ -174,7 +174,7 @@ pub enum MountState {
     GivenBack,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct VolumeUsage {
     /// Of the file system, which may not have grown to the image's capacity yet.
     pub size_bytes: u64,
@@ -182,7 +182,7 @@ pub struct VolumeUsage {
     pub used_percent: u32,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct DirectorySummary {
     /// Files, directories and links.
     pub entries: u64,
@@ -202,7 +202,7 @@ impl DirectorySummary {
 }
 
 /// A comparison of all blocks of the standbys with those of the primary.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Verification {
     pub order: u64,
     /// 100 once it is finished.
@@ -215,7 +215,7 @@ pub struct Verification {
 }
 
 /// The result of a comparison in which the majority of the copies decides about each block.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Findings {
     /// For each compared copy, including the primary, the blocks in which it differs from the majority.
     pub damaged_blocks: BTreeMap<NodeId, u64>,

@@ -410,7 +410,7 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "orders",
         about: "apply, stop, start, restart, migrate, roll back and drain in any quick order: no failure, no alert",
-        short: 3,
+        short: 0,
         usual: 20,
         load: Load::Light,
         namespaces: true,
@@ -460,7 +460,7 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "rungs",
         about: "a failing check, a missing dependency, corrupt data, a lost host: repaired in the order of the file",
-        short: 1,
+        short: 0,
         usual: 3,
         load: Load::Medium,
         namespaces: true,
@@ -740,7 +740,7 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "simulate",
         about: "the loss of a host is predicted, then it loses power: its workloads go where the simulation said",
-        short: 1,
+        short: 0,
         usual: 5,
         load: Load::Medium,
         namespaces: true,

@@ -1,13 +1,10 @@
 //! What the model writes to the ledger, and the real entries for it.
 
 use super::shared::Shared;
-use crate::{
-    database::{NAME, Reporting, Status},
-    sim::genesis,
-};
+use crate::{database::NAME, sim::genesis};
 use cluster_core::{
     ids::{Generation, Incarnation, InstanceId, LogId, NodeId, RequestId},
-    ledger::{Body, Command, Death, FEATURE_LEVEL, Ledger, Reply, Report, RoleChange},
+    ledger::{Body, Command, Death, FEATURE_LEVEL, Ledger, Reply, Report, RoleChange, ServerReport},
     time::WallTime,
 };
 
@@ -24,7 +21,7 @@ pub enum Entry {
     Status {
         node: NodeId,
         instance: InstanceId,
-        status: Status,
+        status: Box<ServerReport>,
     },
     Change(Shared<RoleChange>),
     Dead(NodeId),
@@ -41,7 +38,7 @@ impl Entry {
     }
 
     /// The ledger may reject a status or a change, because these can be outdated.
-    pub fn apply_to(&self, ledger: &mut Ledger, reporting: Reporting) {
+    pub fn apply_to(&self, ledger: &mut Ledger) {
         match self {
             Self::Running { node, instance } => {
                 let generation = placed_generation(ledger, *node).unwrap_or_else(|| place(ledger, *node));
@@ -50,7 +47,7 @@ impl Entry {
             }
             Self::Status { node, instance, status } => {
                 let generation = placed_generation(ledger, *node).unwrap_or_default();
-                let report = Report::Server(Box::new(status.report(reporting)));
+                let report = Report::Server(status.clone());
                 propose(ledger, reported(*node, generation, *instance, report));
             }
             Self::Change(change) => {

@@ -7,7 +7,7 @@ use super::{
     shared::{Shared, fingerprint},
 };
 use crate::{
-    database::{self, NAME, Reporting},
+    database::{self, NAME},
     sim::genesis,
 };
 use cluster_core::{
@@ -55,17 +55,13 @@ impl KnownLedger {
     }
 }
 
+#[derive(Default)]
 pub struct Ledgers {
-    reporting: Reporting,
     known: RefCell<HashMap<u64, Shared<KnownLedger>>>,
     results: RefCell<HashMap<(u64, Entry), Shared<KnownLedger>>>,
 }
 
 impl Ledgers {
-    pub fn new(reporting: Reporting) -> Self {
-        Self { reporting, known: RefCell::default(), results: RefCell::default() }
-    }
-
     /// The ledger in which the database was just applied.
     pub fn first(&self, scenario: Scenario) -> Shared<KnownLedger> {
         let mut ledger = Ledger::default();
@@ -81,7 +77,7 @@ impl Ledgers {
     pub fn apply(&self, before: &Shared<KnownLedger>, entry: &Entry) -> Shared<KnownLedger> {
         let compute = || {
             let mut ledger = before.ledger.clone();
-            entry.apply_to(&mut ledger, self.reporting);
+            entry.apply_to(&mut ledger);
             self.intern(ledger)
         };
         self.results.borrow_mut().entry((before.fingerprint, entry.clone())).or_insert_with(compute).clone()

@@ -64,7 +64,7 @@ impl RoleModel {
             // A real primary reports its position only every few seconds, so the rules must hold without it.
             _ => Reporting::WithoutReached,
         };
-        Self { scenario, mistake, reporting, ledgers: Ledgers::new(reporting) }
+        Self { scenario, mistake, reporting, ledgers: Ledgers::default() }
     }
 }
 

@@ -8,8 +8,10 @@ use super::{
 };
 use crate::database::Surroundings;
 use cluster_core::{
-    database::duty::Duty,
+    database::duty::{Duty, STAYS_DOWN},
     ids::{Generation, NodeId},
+    ledger::ServerState,
+    time::Instant,
 };
 use core::fmt;
 
@@ -68,7 +70,7 @@ impl RoleModel {
         match message {
             Message::Order { node, instance, duty } => {
                 let host = state.host_mut(*node);
-                if host.instance == *instance && !host.server.is_outdated(duty) {
+                if host.instance == *instance && !host.server.role.is_outdated(duty) {
                     host.duty = Some(duty.clone());
                     self.act(&mut state, *node);
                 }
@@ -104,7 +106,12 @@ impl RoleModel {
             strict: self.scenario.strict,
             reporting: self.reporting,
         };
-        host.server.step(&duty, &mut around);
+        let was_down = matches!(host.server.role.report().state, ServerState::SteppedDown { .. });
+        host.server.step(Instant::ZERO, &duty, &mut around);
+        // There is no clock, so the pause after a switch is over at once.
+        if was_down {
+            host.server.step(Instant::ZERO + STAYS_DOWN, &duty, &mut around);
+        }
     }
 }
 
@@ -127,7 +134,7 @@ pub fn messages(state: &State) -> Vec<Message> {
             messages.push(Message::Entry(Entry::Status {
                 node,
                 instance,
-                status: host.server.status.clone(),
+                status: Box::new(host.server.role.report().clone()),
             }));
         }
     }
@@ -166,7 +173,9 @@ impl fmt::Display for Message {
         match self {
             Self::Order { node, duty, .. } => write!(f, "n{} gets the order {duty:?}", node.0),
             Self::Entry(Entry::Running { node, .. }) => write!(f, "n{} reports that its server runs", node.0),
-            Self::Entry(Entry::Status { node, status, .. }) => write!(f, "n{} reports {status:?}", node.0),
+            Self::Entry(Entry::Status { node, status, .. }) => {
+                write!(f, "n{} reports {:?} with {:?}", node.0, status.state, status.data)
+            }
             Self::Entry(entry) => write!(f, "the leader writes {entry:?}"),
         }
     }

@@ -1,9 +1,8 @@
-//! Promise 6 for a database: some time after the last fault it confirms commits, and could survive the next fault.
+//! Promise 6 for a database or a volume: some time after the last fault it confirms commits, and could survive the next fault.
 //!
 //! The promises that hold at every moment are in `crate::database`, because the model checks them, too.
 
 use super::Violation;
-use crate::database::NAME;
 use cluster_core::{
     database::Database,
     ledger::{Confirming, Ledger},
@@ -14,9 +13,10 @@ const COMMITS_WITHIN: Duration = Duration::from_secs(3);
 
 /// # Errors
 /// There is no primary, a standby doesn't follow it, none confirms, or commits don't succeed.
-pub fn database_recovers(ledger: &Ledger, since_last_commit: Duration) -> Result<(), Violation> {
-    let database = Database::named(ledger, NAME).expect("the database is never deleted");
-    let fail = |what: String| Err(Violation { promise: "the database recovers", what });
+pub fn database_recovers(ledger: &Ledger, name: &str, since_last_commit: Duration) -> Result<(), Violation> {
+    let database = Database::named(ledger, name).expect("the database is never deleted");
+    let fail =
+        |what: String| Err(Violation { promise: "the database recovers", what: format!("{name}: {what}") });
     let Some((primary, _)) = database.leading() else { return fail("there is no primary".to_owned()) };
     if let Some(node) = database.nodes().find(|node| *node != primary.node && !database.streams(*node)) {
         return fail(format!("n{} doesn't follow the primary", node.0));

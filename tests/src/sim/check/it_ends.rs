@@ -26,7 +26,7 @@ pub fn it_ends(
         return fail(format!("failure {id} of {} is {:?}", failure.name, failure.state));
     }
     for (name, workload) in &ledger.workloads {
-        for index in 0..workload.desired() {
+        for index in workload.indexes().filter(|index| workload.wants(*index)) {
             let placement = ledger.slot(name, index).and_then(|slot| slot.placement.as_ref());
             let Some(p) = placement else {
                 return fail(format!("{name} {index} isn't placed: {:?}", ledger.slot(name, index)));

@@ -1,23 +1,20 @@
 //! Runs the servers of a database (`crate::database`) below the simulated guards, with clients that write to every server
 //! that lets them. Placement, leases, failure detection and all decisions about roles are the real ones.
 //!
-//! `orders` connects a server with its agent, and `replication` with its primary. The faults are in `chaos/database.rs`.
+//! `replication` connects a server with its primary. The faults are in `chaos/database.rs`.
 
-mod orders;
 mod replication;
 
 use super::{
     Break,
     world::{Event, World},
 };
-use crate::database::{Commits, Disks, NAME, Reporting, Server, Surroundings, one_primary};
+use crate::database::{Commits, Disks, Reporting, Server, Surroundings, one_primary};
 use cluster_core::{
-    database::Database,
+    database::{Database, duty::Duty},
     ids::{InstanceId, NodeId},
     time::Instant,
 };
-use core::time::Duration;
-use orders::AgentLink;
 use std::collections::BTreeMap;
 
 /// The chance that a server, a connection or a client acts in one tick. So their order varies.
@@ -28,7 +25,8 @@ const ACTS_PERCENT: u64 = 60;
 struct Process {
     node: NodeId,
     server: Server,
-    link: AgentLink,
+    /// The newest one that the server has accepted.
+    duty: Option<Duty>,
     /// When each other server was last heard from.
     heard_at: BTreeMap<NodeId, Instant>,
 }
@@ -41,8 +39,6 @@ pub struct DatabaseWorld {
     commits: Commits,
     /// When the last commit was confirmed.
     pub confirmed_at: Instant,
-    /// How long the orders of the ledger take to reach the server on each host.
-    pub order_delays: BTreeMap<NodeId, Duration>,
 }
 
 impl DatabaseWorld {
@@ -53,17 +49,11 @@ impl DatabaseWorld {
             disks: super::genesis::nodes().into_iter().map(|node| (node, Disks::empty(node))).collect(),
             commits: Commits::default(),
             confirmed_at: Instant::ZERO,
-            order_delays: BTreeMap::new(),
         }
     }
 
     pub fn start_server(&mut self, node: NodeId, instance: InstanceId) {
-        let process = Process {
-            node,
-            server: Server::default(),
-            link: AgentLink::default(),
-            heard_at: BTreeMap::new(),
-        };
+        let process = Process { node, server: Server::default(), duty: None, heard_at: BTreeMap::new() };
         self.processes.insert(instance, process);
     }
 
@@ -100,17 +90,18 @@ impl World {
         }
     }
 
-    /// The database in the newest ledger that an agent has.
-    pub(super) fn newest_database(&self) -> Option<Database<'_>> {
+    /// The database or the volume in the newest ledger that an agent has.
+    pub(super) fn newest_database(&self, name: &str) -> Option<Database<'_>> {
         let ledgers = self.hosts.values().filter_map(|host| Some(&host.agent.as_ref()?.ledger));
-        Database::named(ledgers.max_by_key(|ledger| ledger.applied.index)?, NAME)
+        Database::named(ledgers.max_by_key(|ledger| ledger.applied.index)?, name)
     }
 
     /// Stops this instance in order, if it is a server.
     pub(super) fn stop_server(&mut self, instance: InstanceId) {
         if self.executing_servers().contains(&instance) {
+            let (strict, reporting) = (self.database.strict, self.reporting());
             let (process, disks) = self.database.process_and_disks(instance);
-            process.server.step_down(disks);
+            process.server.end(&mut Surroundings { disks, watch_lease: &mut |_| true, strict, reporting });
             self.pass_report(instance);
         }
     }
@@ -121,6 +112,22 @@ impl World {
         let executing =
             processes.filter(|(instance, process)| !self.hosts[&process.node].guards[*instance].is_frozen);
         executing.map(|(instance, _)| *instance).collect()
+    }
+
+    fn pass_orders(&mut self, instance: InstanceId) {
+        let orders = self.receive_orders(instance);
+        let (process, _) = self.database.process_and_disks(instance);
+        if let Some(orders) = orders.filter(|orders| !process.server.role.is_outdated(&orders.duty)) {
+            process.server.role.note_orders(&orders, None, None);
+            process.duty = Some(orders.duty);
+        }
+    }
+
+    fn pass_report(&mut self, instance: InstanceId) {
+        let Process { node, server, duty, .. } = &self.database.processes[&instance];
+        if duty.is_some() {
+            self.send_report(*node, instance, server.role.report().clone());
+        }
     }
 
     fn reporting(&self) -> Reporting {
@@ -139,12 +146,12 @@ impl World {
         let node = process.node;
         let host = self.hosts.get_mut(&node).expect("one of the five");
         // The process around the server is stopped with its guard. The database itself continues.
-        let Some(duty) = process.link.duty.as_ref().filter(|_| !host.guards_stopped) else { return };
+        let Some(duty) = process.duty.as_ref().filter(|_| !host.guards_stopped) else { return };
         let guard = host.guards.get_mut(&instance).expect("each server has a guard");
         let clocks = host.clock.read(self.now);
         let watch_lease = &mut |epoch| is_unguarded || guard.watch(epoch, &host.disk, clocks);
         let was_primary = process.server.primary().is_some();
-        process.server.step(duty, &mut Surroundings { disks, watch_lease, strict, reporting });
+        process.server.step(clocks.raw, duty, &mut Surroundings { disks, watch_lease, strict, reporting });
         if !was_primary && process.server.primary().is_some() {
             self.arm_timer(node, instance);
             self.stats.promotions += 1;

@@ -14,7 +14,9 @@ impl World {
         let process = &self.database.processes[&standby];
         let node = process.node;
         let Some(upstream) = process.server.upstream() else { return };
-        let Some(sender) = self.wal_sender_on(upstream) else { return };
+        let Some(sender) = self.wal_sender_on(upstream) else {
+            return self.database.process_and_disks(standby).0.server.fail_transfer();
+        };
         if self.net.delay(upstream, node, &mut self.rng).is_none() {
             return;
         }

@@ -1,71 +1,177 @@
-//! Simulates the three servers of a volume, with the real `cluster_core::volume`.
+//! Runs a service on a volume below the simulated guards. The servers have the real role and the real protocol.
 //!
-//! Each step lets one disk, connection, server or the ledger act. After the steps with faults, all copies must become
-//! equal. The kernel, the leases and Raft aren't simulated: a former primary may write for as long as it likes.
+//! `platform` is the host of a role, `filesystem` what a primary mounts, and `transfer` moves the blocks. The disks,
+//! connections and the checker are those of `blocks`. Not modelled: I/O errors, growth, comparisons, and giving a volume back.
 
-mod checker;
-mod command;
-mod disk;
-mod faults;
-mod mistakes;
-mod network;
-mod roles;
-#[cfg(test)]
-mod tests;
-mod world;
+mod filesystem;
+mod platform;
+mod transfer;
 
-pub use checker::Violation;
-pub use command::command;
-pub use mistakes::{MISTAKES, Mistake};
+use super::{
+    agent::Input,
+    blocks::{
+        checker::Checker,
+        disk::{Disk, SECTORS},
+        network::Link,
+    },
+    genesis,
+    rng::Rng,
+    world::{Event, World, ran},
+};
+use cluster_core::{
+    ids::{CopyId, Generation, InstanceId, NodeId},
+    instance::Cause,
+    ledger::{Body, Inventory, Kind, Storage, VolumeSpec, WorkloadSpec},
+    lineage::Brief,
+    time::Instant,
+    volume::role::{Assignment, Role},
+};
+use filesystem::Filesystem;
+use platform::Site;
+use std::collections::BTreeMap;
+use transfer::IoProcess;
 
-use cluster_core::volume::{Layout, Settings};
-use core::time::Duration;
-use world::World;
+pub const SERVICE: &str = "files";
+const SIZE_BYTES: u64 = 64 << 20;
+/// The chance that a server acts in one tick, and that an agent lists its images.
+const ACTS_PERCENT: u64 = 60;
+const SURVEYS_PERCENT: u64 = 5;
 
-const HOSTS: usize = 3;
-/// The last region and the last chunk of each region are short.
-const LAYOUT: Layout = Layout { block_bytes: 8, chunk_blocks: 3, region_blocks: 4, blocks: 11 };
-const SETTINGS: Settings =
-    Settings { layout: LAYOUT, quiet_after: Duration::from_millis(150), backlog_max: 12 };
-
-/// A step takes one millisecond.
-const STEPS_WITH_FAULTS: u64 = 20_000;
-const STEPS_TO_RECOVER_MAX: u64 = 30_000;
-
-type Data = Vec<u8>;
-
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Options {
-    pub mistake: Option<Mistake>,
-    pub trace: bool,
+pub fn workload(copies: u32, strict: bool) -> WorkloadSpec {
+    let volume = VolumeSpec { strict, size_bytes: Some(SIZE_BYTES), ..VolumeSpec::new("/srv/files", copies) };
+    WorkloadSpec { storage: Storage::of_volume(volume), ..genesis::workload(SERVICE, Kind::Singleton, 1) }
 }
 
-/// What runs have exercised.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
-    pub flushes: u64,
-    pub promotions: u64,
-    pub accepted_losses: u64,
-    pub marked_catch_ups: u64,
-    pub unmarked_catch_ups: u64,
-    pub power_failures: u64,
-    pub restored_disks: u64,
-    pub io_errors: u64,
+/// One run of a server.
+struct Process {
+    node: NodeId,
+    role: Role,
+    orders: Option<Assignment>,
+    filesystem: Option<Filesystem>,
 }
 
-/// Runs one seed, and adds to `counts`.
-pub fn run(seed: u64, options: Options, counts: &mut Counts) -> Result<(), Violation> {
-    let mut world = World::new(seed, options, counts);
-    for _ in 0..STEPS_WITH_FAULTS {
-        world.maybe_inject_fault()?;
-        world.step()?;
-    }
-    world.is_calm = true;
-    for _ in 0..STEPS_TO_RECOVER_MAX {
-        world.step()?;
-        if world.has_recovered() {
-            return Ok(());
+struct Image {
+    system: u64,
+    copy: CopyId,
+    /// The last generation whose primary this copy was.
+    led: Generation,
+    disk: Disk,
+    /// Set while a server has it open.
+    io: Option<IoProcess>,
+}
+
+pub struct VolumeWorld {
+    processes: BTreeMap<InstanceId, Process>,
+    images: BTreeMap<NodeId, Image>,
+    /// Each with the last time at which its hosts reached each other.
+    links: Vec<(Link, Instant)>,
+    checker: Checker,
+    /// When the service's last flush has completed.
+    pub flushed_at: Instant,
+}
+
+impl VolumeWorld {
+    pub fn new() -> Self {
+        let mut checker = Checker::default();
+        checker.note_generation(Generation(0), [0; SECTORS], None);
+        Self {
+            processes: BTreeMap::new(),
+            images: BTreeMap::new(),
+            links: Vec::new(),
+            checker,
+            flushed_at: Instant::ZERO,
         }
     }
-    Err(Violation::NoRecovery)
+
+    pub fn start_server(&mut self, node: NodeId, instance: InstanceId) {
+        self.processes
+            .insert(instance, Process { node, role: Role::default(), orders: None, filesystem: None });
+    }
+
+    /// Returns whether the instance is a server, which exits by itself.
+    pub fn ask_to_stop(&mut self, instance: InstanceId) -> bool {
+        self.processes.get_mut(&instance).map(|process| process.role.ask_to_stop()).is_some()
+    }
+
+    pub fn lose_cache(&mut self, node: NodeId, rng: &mut Rng) {
+        if let Some(image) = self.images.get_mut(&node) {
+            image.disk.lose_cache(rng);
+        }
+    }
+
+    fn process(&mut self, instance: InstanceId) -> &mut Process {
+        self.processes.get_mut(&instance).expect("the server runs")
+    }
+}
+
+impl World {
+    pub(super) fn volume_tick(&mut self) {
+        let wait = self.rng.ms(10, 60);
+        self.after(wait, Event::VolumeTick);
+        let servers: Vec<_> =
+            self.volume.processes.iter().map(|(instance, process)| (*instance, process.node)).collect();
+        for (instance, node) in servers {
+            if !self.hosts[&node].guards_stopped && self.rng.percent(ACTS_PERCENT) {
+                self.step_filesystem(instance);
+                self.step_volume_server(node, instance);
+            }
+        }
+        self.transfer_blocks();
+        for node in genesis::nodes() {
+            if self.rng.percent(SURVEYS_PERCENT) {
+                self.survey(node);
+            }
+        }
+    }
+
+    fn step_volume_server(&mut self, node: NodeId, instance: InstanceId) {
+        let received = self.receive_orders(instance);
+        let process = self.volume.process(instance);
+        let mut role = core::mem::take(&mut process.role);
+        let orders = received
+            .filter(|orders| !role.is_outdated(&orders.duty))
+            .and_then(Assignment::of)
+            .or(process.orders.take());
+        let mut site = Site { world: self, node, instance };
+        if role.may_exit(&site) {
+            return self.guard_ends(node, instance, ran(Cause::Stopped));
+        }
+        if let Some(orders) = &orders {
+            let state = role.step(orders, &mut site);
+            let report = site.report(&role, orders, state);
+            self.send_report(node, instance, report);
+        }
+        let process = self.volume.process(instance);
+        process.role = role;
+        process.orders = orders;
+    }
+
+    /// The instance has exited. If it was a server, the service's guard kills the service.
+    pub(super) fn leave_volume(&mut self, instance: InstanceId) {
+        for filesystem in self.volume.processes.values_mut().filter_map(|process| process.filesystem.as_mut())
+        {
+            filesystem.user.take_if(|user| *user == instance);
+        }
+        if let Some(node) = self.volume.processes.get(&instance).map(|process| process.node) {
+            let mut site = Site { world: self, node, instance };
+            site.kill_user();
+            site.close_image();
+            self.volume.processes.remove(&instance);
+        }
+    }
+
+    /// The agent answers the search for the volume's first data. No host has any.
+    fn survey(&mut self, node: NodeId) {
+        let host = &self.hosts[&node];
+        let Some(agent) = host.agent.as_ref().filter(|agent| !host.paused && agent.outbox.is_empty()) else {
+            return;
+        };
+        let brief = Brief::of(&agent.ledger, node);
+        let searches = brief.searches.into_iter().map(|(service, search)| (service, search.id)).collect();
+        let inventory = Box::new(Inventory { searches, baselines: brief.relevant, ..Inventory::default() });
+        let known = &agent.ledger.nodes[&node];
+        if known.session == agent.identity.session && known.inventory.as_ref() != Some(&inventory) {
+            self.give(node, Input::Order(Body::DataFound { node, inventory }));
+        }
+    }
 }

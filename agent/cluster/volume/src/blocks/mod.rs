@@ -16,7 +16,7 @@ pub mod wire;
 
 use crate::{
     buffer::Blocks,
-    control::{Command, IoReport, Startup, Stream},
+    control::{Command, IoReport, Startup},
     error::{Context as _, Error},
     image::{self, BLOCK_BYTES, CHUNK_BLOCKS, Image},
     say, settings,
@@ -25,6 +25,7 @@ use cluster_core::{
     ids::NodeId,
     volume::{
         CloseReason, Effect, Event, LinkId, Operation, Order, Output, Server, Settings, Status, ToStandby,
+        role::Stream,
     },
 };
 use disk::{Client, Disk, Done};

@@ -21,6 +21,7 @@ use crate::{
 use cluster_core::{
     database::volume::orders::{Task, VolumeOrders},
     ledger::{MountState, SpaceRequest, SyncMode, VolumeUsage},
+    volume::role::Start,
 };
 use holdfast_common::mounts::{self, volume::SpaceRequests};
 use mount::LoopDevice;
@@ -76,16 +77,6 @@ pub struct State {
     pub obstacle: Option<Error>,
     /// The result of a search through all files, until it is recorded.
     all_owners: Option<owners::Numbers>,
-}
-
-/// What the file system begins with.
-#[derive(Clone, Copy)]
-pub enum Start {
-    Existing,
-    /// The image with this id is new, and gets the content of the directory.
-    Adoption {
-        system: u64,
-    },
 }
 
 pub struct Filesystem {

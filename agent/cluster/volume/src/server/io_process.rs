@@ -6,15 +6,15 @@ use super::{
 };
 use crate::{
     IO_COMMAND,
-    control::{Command, IoReport, Startup, Stream},
+    control::{Command, IoReport, Startup},
     error::{Context as _, Error, checked, if_exists},
     filesystem::mount::FuseMount,
     image::{self, Image, Label},
     settings::{RunDirectory, Settings, VARIABLE},
 };
-use cluster_core::{
-    ledger::DataMark,
-    volume::{Content, Order, Status},
+use cluster_core::volume::{
+    Content, Order, Status,
+    role::{OpenImage, Stream},
 };
 use std::{
     fs::{self, File},
@@ -153,16 +153,20 @@ impl IoProcess {
         named.is_none_or(|named| named.dev() != open.dev() || named.ino() != open.ino())
     }
 
-    /// `None` while the image is inconsistent.
-    pub const fn data(&self) -> Option<DataMark> {
-        match self.label.header.content {
-            Content::Consistent(generation) => Some(DataMark { system: self.label.system, generation }),
-            Content::Inconsistent => None,
+    pub fn image(&self) -> OpenImage {
+        OpenImage {
+            system: self.label.system,
+            copy: self.label.copy,
+            header: self.label.header,
+            rank: self.label.rank() as u64,
+            status: self.report.status.clone(),
+            stream: self.report.stream,
+            waits_for: self.waits_for(),
         }
     }
 
     /// For how long the file system has been waiting for an answer.
-    pub fn waits_for(&self) -> Duration {
+    fn waits_for(&self) -> Duration {
         Duration::from_secs(self.report.waits_s.max(self.report.disk_waits_s)).max(self.heard_at.elapsed())
     }
 

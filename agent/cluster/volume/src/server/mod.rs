@@ -1,14 +1,13 @@
 //! `holdfast volume-server`: the child of a guard. It carries out the ledger's orders for one copy, and reports to the agent.
 //!
-//! `role` follows the duties, `primary` is the duty of a primary, `store` has the image with its I/O process.
+//! `cluster_core::volume::role` decides, and `platform` acts. `store` has the image with its I/O process.
 
 mod affected_files;
 mod capacity_limit;
 mod contacts;
 mod io_process;
 mod job;
-mod primary;
-mod role;
+mod platform;
 mod store;
 
 use crate::{
@@ -17,11 +16,11 @@ use crate::{
     settings::{self, RunDirectory, Settings},
 };
 use cluster_core::{
-    database::{duty::Orders, volume::orders::VolumeOrders},
-    ledger::{ServerReport, VolumeSpec},
+    ledger::ServerReport,
+    volume::role::{Assignment, Role},
 };
 use holdfast_database::link::Link;
-use role::Role;
+use platform::LocalCopy;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 use std::{
     fs, io,
@@ -30,6 +29,7 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
     time::{Duration, Instant},
 };
+use store::Store;
 
 /// Clients may wait while a role changes, so the server then checks its work more often.
 const CHANGING_EVERY: Duration = Duration::from_millis(10);
@@ -40,19 +40,6 @@ static IS_TO_STOP: AtomicBool = AtomicBool::new(false);
 
 extern "C" fn ask_to_stop(_signal: libc::c_int) {
     IS_TO_STOP.store(true, Ordering::Relaxed);
-}
-
-/// The newest orders.
-struct Assignment {
-    general: Orders,
-    volume: VolumeOrders,
-    spec: VolumeSpec,
-}
-
-impl Assignment {
-    fn of(mut general: Orders) -> Option<Self> {
-        Some(Self { volume: general.volume.take()?, spec: general.spec.volume.take()?, general })
-    }
 }
 
 pub fn run() -> Result<(), Error> {
@@ -66,11 +53,12 @@ pub fn run() -> Result<(), Error> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(run.path()).at("create", run.path())?;
     let listener = listen(settings.port).to("listen on the volume's port")?;
     let link = Link::start(UnixListener::bind(&settings.socket).at("listen at", &settings.socket)?);
-    serve(Role::new(settings, run, listener), &link);
+    serve(LocalCopy::new(Store::new(settings, run, listener)), &link);
     Ok(())
 }
 
-fn serve(mut role: Role, link: &Link) {
+fn serve(mut copy: LocalCopy, link: &Link) {
+    let mut role = Role::default();
     let mut assignment = None;
     let mut last = ServerReport::default();
     let mut changed_at = Instant::now();
@@ -80,12 +68,15 @@ fn serve(mut role: Role, link: &Link) {
             assignment = Assignment::of(message.orders);
             changed_at = Instant::now();
         }
-        let is_to_stop = IS_TO_STOP.load(Ordering::Relaxed);
-        if is_to_stop && role.may_exit() {
+        if IS_TO_STOP.load(Ordering::Relaxed) {
+            role.ask_to_stop();
+        }
+        if role.may_exit(&copy) {
             return;
         }
         let Some(assignment) = &assignment else { continue };
-        let report = role.step(assignment, is_to_stop);
+        let state = role.step(assignment, &mut copy);
+        let report = copy.report(&role, assignment, state);
         if report != last {
             if report.trouble != last.trouble && !report.trouble.is_empty() {
                 say(&report.trouble);

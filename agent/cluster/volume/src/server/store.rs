@@ -12,7 +12,10 @@ use crate::{
 };
 use cluster_core::{
     ids::Generation,
-    volume::{Content, Header},
+    volume::{
+        Content, Header,
+        role::{Found, OpenImage},
+    },
 };
 use holdfast_common::{files, mounts};
 use std::{
@@ -24,14 +27,6 @@ use std::{
 
 /// How long an I/O process that exits may keep the lock of its image, before that is reported.
 const UNLOCKED_WITHIN: Duration = Duration::from_secs(5);
-
-/// What is known about the image.
-pub enum Found<'a> {
-    Open(&'a mut IoProcess),
-    Missing,
-    /// It can't be opened now. That doesn't mean that this host has no data.
-    Unknown,
-}
 
 pub struct Store {
     settings: Settings,
@@ -97,19 +92,23 @@ impl Store {
             && self.process.as_ref().is_some_and(|process| process.is_gone_from(&self.path()))
     }
 
+    pub fn image(&self) -> Option<OpenImage> {
+        self.process.as_ref().map(IoProcess::image)
+    }
+
     /// `system` is the id that the ledger has recorded.
-    pub fn find(&mut self, system: Option<u64>) -> Found<'_> {
+    pub fn find(&mut self, system: Option<u64>) -> Found {
         if self.process.is_none() && self.setback.may_retry() {
             match self.open(system) {
                 Ok(()) => {
                     self.setback.clear();
-                    return self.process.as_mut().map_or(Found::Missing, Found::Open);
+                    return self.image().map_or(Found::Missing, Found::Open);
                 }
                 Err(Error::LockedImage(_)) if self.closed_at.elapsed() < UNLOCKED_WITHIN => {}
                 Err(error) => self.fail(error),
             }
         }
-        self.process.as_mut().map_or(Found::Unknown, Found::Open)
+        self.image().map_or(Found::Unknown, Found::Open)
     }
 
     fn open(&mut self, system: Option<u64>) -> Result<(), Error> {

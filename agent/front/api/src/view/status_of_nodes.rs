@@ -5,7 +5,7 @@ use super::{
     status::{Verdict, listed},
 };
 use cluster_core::{
-    ledger::{AgentState, DeathRecord, Node, NodeState, Scheduling},
+    ledger::{AgentState, Node, NodeState, Scheduling},
     needed_nodes::{NeededNodes, able_nodes},
     text::{
         Text,

@@ -14,6 +14,8 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
+    #[error("the guard doesn't answer: {0}")]
+    Guard(io::Error),
     #[error("{0}: {1}")]
     File(PathBuf, io::Error),
     #[error(transparent)]

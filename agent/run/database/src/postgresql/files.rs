@@ -7,8 +7,9 @@ use super::{
     host::Host,
     wal::{Layout, names_in},
 };
-use crate::{disk, engine::Keep, protocol::DOWNLOAD, say};
+use crate::{disk, protocol::DOWNLOAD, say};
 use cluster_core::{
+    database::server::Keep,
     ids::{CopyId, Generation},
     ledger::DataMark,
     time::WallTime,

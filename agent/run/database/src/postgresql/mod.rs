@@ -40,14 +40,14 @@ pub use pgbackrest::location::{VARIABLES as ARCHIVE_VARIABLES, directory as arch
 use crate::{
     background::is_over,
     disk::StallWatch,
-    engine::{Availability, Condition, Engine, Following, Position, Progress, Transfer},
     mount,
     protocol::{Message, Settings},
     say,
 };
 use cluster_core::{
     database::duty::{Lead, Source},
-    ids::{CopyId, Generation, NodeId},
+    database::server::{Availability, Condition, Engine, Following, Position, Progress, Transfer},
+    ids::{CopyId, Generation, LeaseEpoch, NodeId},
     ledger::{ArchiveReport, DataMark, Leading},
     time::WallTime,
 };
@@ -139,6 +139,21 @@ impl Postgresql {
         })
     }
 
+    /// Takes the settings, users and hosts of the newest orders.
+    pub(crate) fn configure(&mut self, message: &Message) {
+        if self.message.orders.writes_snapshots && !message.orders.writes_snapshots {
+            snapshot::drop_interrupted(&self.host);
+        }
+        let mut message = message.clone();
+        // An agent that has just started may not have read these yet.
+        message.certificate = message.certificate.or(self.message.certificate.clone());
+        message.archive = message.archive.or(self.message.archive.clone());
+        if let Some(server) = &mut self.server {
+            server.note_orders(&self.message, &message);
+        }
+        self.message = message;
+    }
+
     fn archive_report(&self) -> Option<ArchiveReport> {
         self.message.orders.spec.archive.as_ref()?;
         let of_primary = self.primary.as_ref().and_then(Primary::archive_report);
@@ -157,18 +172,12 @@ impl Postgresql {
 impl Engine for Postgresql {
     type Error = Error;
 
-    fn configure(&mut self, message: &Message) {
-        if self.message.orders.writes_snapshots && !message.orders.writes_snapshots {
-            snapshot::drop_interrupted(&self.host);
-        }
-        let mut message = message.clone();
-        // An agent that has just started may not have read these yet.
-        message.certificate = message.certificate.or(self.message.certificate.clone());
-        message.archive = message.archive.or(self.message.archive.clone());
-        if let Some(server) = &mut self.server {
-            server.note_orders(&self.message, &message);
-        }
-        self.message = message;
+    fn say(&self, text: &str) {
+        say(text);
+    }
+
+    fn watch_lease(&mut self, epoch: LeaseEpoch) -> Result<bool> {
+        holdfast_guard::role_lease::ask(epoch).map_err(Error::Guard)
     }
 
     fn watch(&mut self) -> Result<()> {
@@ -288,7 +297,7 @@ impl Engine for Postgresql {
             is_impaired: self.disk.failure().is_some()
                 || self.server.as_ref().is_some_and(Server::refuses_clients)
                 || self.config.lacks_tls(),
-            kept: self.dir.newest_kept.clone(),
+            kept: self.dir.newest_kept.as_ref().map(|dir| dir.display().to_string()).unwrap_or_default(),
             problems,
             download: self.restores.download.clone(),
             restored: self.restores.reached.clone(),

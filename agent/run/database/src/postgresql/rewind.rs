@@ -6,7 +6,7 @@ use super::{
     host::Host,
     wal::{self, Layout, Segment, names_in},
 };
-use crate::engine::{Keep, Position};
+use cluster_core::database::server::{Keep, Position};
 use holdfast_common::clock;
 use std::{
     fs,

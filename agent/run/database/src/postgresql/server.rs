@@ -14,11 +14,10 @@ use super::{
 };
 use crate::{
     background::{Task, is_over},
-    engine::Availability,
     protocol::Message,
     say,
 };
-use cluster_core::ledger::REPLICATION_USER;
+use cluster_core::{database::server::Availability, ledger::REPLICATION_USER};
 use std::{
     fs,
     path::Path,

@@ -11,11 +11,12 @@ use super::{
     remote,
     rewind::{self, Fingerprint},
 };
-use crate::{
-    engine::{Engine as _, Keep, Position, Progress, Transfer},
-    say,
+use crate::say;
+use cluster_core::{
+    database::duty::Source,
+    database::server::{Engine as _, Keep, Position, Progress, Transfer},
+    ids::Generation,
 };
-use cluster_core::{database::duty::Source, ids::Generation};
 use serde::{Deserialize, de::IgnoredAny};
 use std::path::{Path, PathBuf};
 

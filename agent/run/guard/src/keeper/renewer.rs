@@ -13,7 +13,7 @@ use super::{
 use crate::{keeper::environment::report_error, page::DeadlinePage};
 use cluster_core::{
     ids::{BootId, ClusterId, LeaseEpoch, NodeId, SessionId},
-    lease::{Effect, Event, Grant, Holder, Renewal, RenewalAnswer, RenewalVerdict},
+    lease::{Effect, Event, FormerPages, Grant, Holder, Renewal, RenewalAnswer, RenewalVerdict},
     time::{Clocks, Instant},
     timing::Timing,
 };
@@ -64,7 +64,7 @@ pub struct LeaseRenewer {
     routes: BTreeMap<NodeId, Route>,
     page: Option<(LeaseEpoch, DeadlinePage)>,
     /// The pages of former epochs whose deadlines haven't passed yet.
-    replaced_pages: BTreeMap<LeaseEpoch, DeadlinePage>,
+    replaced_pages: FormerPages<DeadlinePage>,
     delivery: BTreeMap<NodeId, Delivery>,
     /// Since when there has been no valid deadline.
     no_lease_since: Option<Instant>,
@@ -87,7 +87,7 @@ impl LeaseRenewer {
             wanted: false,
             routes: BTreeMap::new(),
             page: None,
-            replaced_pages: BTreeMap::new(),
+            replaced_pages: FormerPages::default(),
             delivery: BTreeMap::new(),
             no_lease_since: None,
             revoked: false,
@@ -186,9 +186,8 @@ impl LeaseRenewer {
         }
         if self.page.as_ref().is_none_or(|(of, _)| *of != grant.epoch) {
             // If a former epoch is issued again, its page is reused and must not be revoked.
-            self.replaced_pages.remove(&grant.epoch);
             match DeadlinePage::create_or_open(&self.dir, grant.epoch, self.boot) {
-                Ok(page) => self.replaced_pages.extend(self.page.replace((grant.epoch, page))),
+                Ok(page) => self.replaced_pages.replace(self.page.replace((grant.epoch, page)), grant.epoch),
                 Err(error) => {
                     report_error(&format!("without a deadline page no workload can run: {error}"));
                     return; // the agent repeats its information soon, and this is tried again
@@ -233,21 +232,10 @@ impl LeaseRenewer {
         self.routes.get(&voter).is_some_and(|route| route.key_id == key_id)
     }
 
-    /// Makes guards kill the workloads that are paused under a former epoch, which is no longer renewed. The agent
-    /// doesn't stop a database's paused primary, because its instance stays placed here. A page is revoked only after
-    /// its deadline, so no running workload ends early.
-    fn revoke_expired_pages(&mut self, now: Clocks) {
-        self.replaced_pages.retain(|_, page| {
-            let is_expired = page.deadline().is_over(now);
-            if is_expired {
-                page.revoke();
-            }
-            !is_expired
-        });
-    }
-
     fn step(&mut self, now: Clocks, event: Event, out: &mut Vec<Out>) {
-        self.revoke_expired_pages(now);
+        for page in self.replaced_pages.take_expired(now, DeadlinePage::deadline) {
+            page.revoke();
+        }
         let Some(kept) = &mut self.kept else { return };
         let mut effects = Vec::new();
         kept.holder.step(now, event, &mut effects);

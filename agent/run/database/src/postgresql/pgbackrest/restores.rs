@@ -4,7 +4,6 @@
 use super::{Fault, Repository, catalogue::Catalogue, recovery::Recovery, tail::Tail};
 use crate::{
     background::is_over,
-    engine::Keep,
     postgresql::{
         Postgresql,
         error::{Error, Result},
@@ -17,6 +16,7 @@ use crate::{
 };
 use cluster_core::{
     database::restore::LastCommits,
+    database::server::Keep,
     ids::Generation,
     ledger::{DatabaseSpec, RestorePoint, RestoreTest, RestoredState},
 };

@@ -19,7 +19,6 @@ use super::{
 };
 use crate::{
     background::{Streak, is_over},
-    engine::Availability,
     say,
 };
 use accounts::Accounts;
@@ -28,6 +27,7 @@ use backups::{Archiver, Backups};
 use checkpoint::Checkpoint;
 use cluster_core::{
     database::duty::Lead,
+    database::server::Availability,
     ledger::{ArchiveReport, Leading},
 };
 use confirmation::Confirmation;

@@ -3,7 +3,6 @@
 use super::hold;
 use crate::{
     background::{Streak, Task},
-    engine::{Availability, Following},
     postgresql::{
         OWN_SLOTS, Postgresql,
         config::Part,
@@ -13,7 +12,10 @@ use crate::{
         wal::Lsn,
     },
 };
-use cluster_core::database::duty::Source;
+use cluster_core::{
+    database::duty::Source,
+    database::server::{Availability, Following},
+};
 use serde::Deserialize;
 use std::time::Duration;
 

@@ -1,10 +1,10 @@
 //! Finds the final position of a standby, before a promotion.
 
 use crate::{
-    engine::{Availability, Position},
     postgresql::{Postgresql, config::Part, control::Control, error::Result, wal::Lsn},
     say,
 };
+use cluster_core::database::server::{Availability, Position};
 use serde::Deserialize;
 use std::time::{Duration, Instant};
 

@@ -1,22 +1,18 @@
 //! The order of a role's steps, with a database that only notes them.
 
 use super::*;
-use crate::engine::{Condition, Following, Progress, Transfer};
-use cluster_core::{
-    database::{copies::Admission, duty::Orders},
+use crate::{
+    database::copies::Admission,
     ids::CopyId,
     ledger::{DataMark, Fork, Leading, Loss},
 };
-use std::{cell::RefCell, rc::Rc};
-
-type Notes = Rc<RefCell<Vec<String>>>;
-type Lease = Box<dyn FnMut(LeaseEpoch) -> io::Result<bool>>;
+use std::{cell::RefCell, io};
 
 /// The guard refuses this lease.
 const EXPIRED: LeaseEpoch = LeaseEpoch(13);
 
 struct Noting {
-    notes: Notes,
+    notes: RefCell<Vec<String>>,
     generation: Generation,
     position: u64,
     rewinds: bool,
@@ -32,7 +28,12 @@ impl Noting {
 impl Engine for Noting {
     type Error = io::Error;
 
-    fn configure(&mut self, _: &Message) {}
+    fn say(&self, _: &str) {}
+
+    fn watch_lease(&mut self, epoch: LeaseEpoch) -> io::Result<bool> {
+        self.note(format!("lease {}", epoch.0));
+        Ok(epoch != EXPIRED)
+    }
 
     fn data(&self) -> Option<DataMark> {
         Some(DataMark { system: 1, generation: self.generation })
@@ -110,33 +111,35 @@ impl Engine for Noting {
     }
 }
 
-fn server(generation: u64, position: u64) -> Role<Noting, Lease> {
-    let notes = Notes::default();
+struct Server {
+    own: Role,
+    engine: Noting,
+    duty: Duty,
+}
+
+impl Server {
+    fn step(&mut self) -> Outcome<Pace, Noting> {
+        self.own.step(Instant::ZERO, &self.duty, &mut self.engine)
+    }
+}
+
+fn server(generation: u64, position: u64) -> Server {
     let engine = Noting {
-        notes: notes.clone(),
+        notes: RefCell::default(),
         generation: Generation(generation),
         position,
         rewinds: true,
         transfer: None,
     };
-    let lease = move |epoch: LeaseEpoch| {
-        notes.borrow_mut().push(format!("lease {}", epoch.0));
-        Ok(epoch != EXPIRED)
-    };
-    Role::new(engine, Box::new(lease))
+    Server { own: Role::default(), engine, duty: Duty::Wait }
 }
 
 /// What the server does in one step with this duty.
-fn does(role: &mut Role<Noting, Lease>, duty: Duty) -> String {
-    let orders = Orders { duty, ..Orders::preview(Default::default(), 1) };
-    role.order(Message {
-        orders,
-        passwords: Default::default(),
-        download: Some((5, Ok(()))),
-        certificate: None,
-        archive: None,
-        origin: None,
-    });
+fn does(role: &mut Server, duty: Duty) -> String {
+    if !role.own.is_outdated(&duty) {
+        role.own.note_orders(&Orders::preview(Default::default(), 1), None, Some((5, Ok(()))));
+        role.duty = duty;
+    }
     role.step().unwrap();
     role.engine.notes.take().join(", ")
 }
@@ -179,7 +182,7 @@ fn the_lease_is_watched_from_before_the_promotion_until_after_the_stop() {
     assert_eq!(does(&mut role, lead(9, LeaseEpoch(7))), "lease 7, mark 9, lead");
     assert_eq!(does(&mut role, Duty::StepDown { generation: Generation(9) }), "stop, lease 0");
     assert_eq!(
-        role.report.state,
+        role.own.report.state,
         ServerState::SteppedDown { generation: Generation(9), stopped_at: Some(100) }
     );
 }
@@ -215,7 +218,7 @@ fn a_rewind_that_keeps_failing_is_followed_by_a_copy() {
     role.engine.rewinds = false;
     for _ in 0..follow::REWIND_ATTEMPTS {
         assert!(does(&mut role, follow(Loss::Nothing)).starts_with("hold, Rewind"));
-        assert!(role.follower.failure.take().is_some(), "it pauses after each attempt");
+        assert!(role.own.follower.failure.take().is_some(), "it pauses after each attempt");
     }
     assert_eq!(does(&mut role, follow(Loss::Nothing)), "hold, Copy(ForNow)");
     assert_eq!(does(&mut role, follow(Loss::Nothing)), "follow");
@@ -228,10 +231,8 @@ fn data_that_holdfast_has_not_run_is_not_started() {
 }
 
 #[test]
-fn no_server_starts_before_its_settings_are_known() {
+fn a_server_that_waits_runs_as_a_standby() {
     let mut role = server(1, 100);
-    role.step().unwrap();
-    assert_eq!(role.engine.notes.take().join(", "), "");
     assert_eq!(does(&mut role, Duty::Wait), "stand by");
 }
 

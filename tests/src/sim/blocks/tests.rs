@@ -1,4 +1,4 @@
-//! Short runs. The long form is `cargo sim --volume --seeds 1..20001`.
+//! Short runs. The long form is `cargo sim --blocks --seeds 1..20001`.
 
 use super::{Counts, MISTAKES, Options, run};
 
@@ -6,7 +6,7 @@ use super::{Counts, MISTAKES, Options, run};
 fn seeds_keep_every_promise() {
     let mut counts = Counts::default();
     for seed in 1..51 {
-        assert_eq!(run(seed, Options::default(), &mut counts), Ok(()), "cargo sim --volume --seed {seed}");
+        assert_eq!(run(seed, Options::default(), &mut counts), Ok(()), "cargo sim --blocks --seed {seed}");
     }
     let rare = [counts.promotions, counts.unmarked_catch_ups, counts.restored_disks, counts.io_errors];
     assert!(counts.flushes > 1_000 && rare.iter().all(|count| *count > 10), "{counts:?}");

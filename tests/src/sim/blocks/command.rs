@@ -1,4 +1,4 @@
-//! `cargo sim --volume`.
+//! `cargo sim --blocks`.
 
 use super::{Counts, MISTAKES, Mistake, Options, run};
 use core::ops::Range;
@@ -11,7 +11,7 @@ pub fn command(seeds: Range<u64>, mistake: Option<&str>, trace: bool) -> Result<
     let mut broken = 0;
     for seed in seeds.clone() {
         if let Err(violation) = run(seed, options, &mut counts) {
-            println!("cargo sim --volume{flag} --seed {seed}   # {violation}");
+            println!("cargo sim --blocks{flag} --seed {seed}   # {violation}");
             broken += 1;
         }
     }

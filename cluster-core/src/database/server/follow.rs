@@ -1,13 +1,12 @@
 //! Makes a server a standby: with its data as it is, after a rewind, or with a new copy.
 
-use super::{Outcome, Role, RoleError};
-use crate::engine::{Engine, Following, Keep, Position, Progress, Transfer};
-use cluster_core::{
+use super::{Engine, Following, Keep, Outcome, Pause, Position, Progress, RoleError, Step, Transfer};
+use crate::{
     database::duty::{Duty, Source, Way},
     ids::{CopyId, Generation},
     ledger::{Loss, ServerState},
 };
-use std::time::{Duration, Instant};
+use core::time::Duration;
 
 /// The pause after a transfer that has failed.
 const COPY_AGAIN: Duration = Duration::from_secs(10);
@@ -17,7 +16,7 @@ pub(super) const REWIND_ATTEMPTS: u32 = 3;
 /// Each report is an entry of the ledger.
 const PERCENT_STEP: u32 = 5;
 
-#[derive(Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Follower {
     running: Option<Running>,
     pub failure: Option<Failure>,
@@ -26,7 +25,7 @@ pub(super) struct Follower {
     admitted: Option<CopyId>,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Running {
     transfer: Transfer,
     generation: Generation,
@@ -34,8 +33,10 @@ struct Running {
     order: u64,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Failure {
-    retry_at: Instant,
+    pause: Pause,
+    retry_after: Duration,
     cause: String,
 }
 
@@ -45,14 +46,18 @@ impl Follower {
     }
 
     fn note_failure(&mut self, transfer: Transfer, cause: &impl ToString) {
-        let pause = if matches!(transfer, Transfer::Copy(_)) { COPY_AGAIN } else { REWIND_AGAIN };
-        self.failure = Some(Failure { retry_at: Instant::now() + pause, cause: cause.to_string() });
+        let retry_after = if matches!(transfer, Transfer::Copy(_)) { COPY_AGAIN } else { REWIND_AGAIN };
+        self.failure = Some(Failure { pause: Pause::default(), retry_after, cause: cause.to_string() });
     }
 }
 
-impl<E: Engine, L> Role<E, L> {
+impl<E: Engine> Step<'_, E> {
     pub(super) fn follow(&mut self, source: &Source) -> Outcome<ServerState, E> {
-        if source.rebuild != 0 && source.rebuild != self.report.rebuilt {
+        assert!(
+            source.generation > self.role.ended,
+            "a server never follows a generation whose end it has reported"
+        );
+        if source.rebuild != 0 && source.rebuild != self.role.report.rebuilt {
             return self.begin(Transfer::Copy(self.keep_for_rebuild(source)), source);
         }
         match source.way_from(self.engine.data()) {
@@ -80,12 +85,12 @@ impl<E: Engine, L> Role<E, L> {
 
     fn stream(&mut self, source: &Source) -> Outcome<ServerState, E> {
         let copy = self.engine.copy();
-        let was_admitted = copy.is_some() && copy == self.follower.admitted;
+        let was_admitted = copy.is_some() && copy == self.role.follower.admitted;
         if !was_admitted && !source.admission.admits(copy) {
             self.engine.stand_by()?;
             return Ok(ServerState::Starting);
         }
-        self.follower.admitted = copy;
+        self.role.follower.admitted = copy;
         let following = self.engine.follow(source)?;
         let streams = following == Following::Streams;
         self.is_changing = !streams;
@@ -106,7 +111,7 @@ impl<E: Engine, L> Role<E, L> {
         source: &Source,
     ) -> Outcome<ServerState, E> {
         let keep = if loss == Loss::Nothing { Keep::ForNow } else { Keep::ForGood };
-        if loss == Loss::Accepted || self.follower.failed_rewinds >= REWIND_ATTEMPTS {
+        if loss == Loss::Accepted || self.role.follower.failed_rewinds >= REWIND_ATTEMPTS {
             self.begin(Transfer::Copy(keep), source)
         } else if source.can_rewind {
             self.begin(Transfer::Rewind { fork, end, keep }, source)
@@ -116,19 +121,21 @@ impl<E: Engine, L> Role<E, L> {
     }
 
     fn begin(&mut self, transfer: Transfer, source: &Source) -> Outcome<ServerState, E> {
-        if let Some(failure) = self.follower.failure.as_ref().filter(|last| Instant::now() < last.retry_at) {
+        if let Some(failure) = &mut self.role.follower.failure
+            && !failure.pause.has_lasted(self.now, failure.retry_after)
+        {
             return Err(RoleError::Earlier(failure.cause.clone()));
         }
         self.engine
             .begin(transfer, source)
-            .inspect_err(|error| self.follower.note_failure(transfer, error))?;
-        self.follower.running =
+            .inspect_err(|error| self.role.follower.note_failure(transfer, error))?;
+        self.role.follower.running =
             Some(Running { transfer, generation: source.generation, order: source.rebuild });
         self.continue_transfer()
     }
 
     pub(super) fn continue_transfer(&mut self) -> Outcome<ServerState, E> {
-        let Some(Running { transfer, order, .. }) = self.follower.running else {
+        let Some(Running { transfer, order, .. }) = self.role.follower.running else {
             return Ok(ServerState::Starting);
         };
         let is_copy = matches!(transfer, Transfer::Copy(_));
@@ -139,16 +146,16 @@ impl<E: Engine, L> Role<E, L> {
             Progress::Percent(_) => Ok(ServerState::Rewinds),
             Progress::Done => {
                 if is_copy {
-                    self.report.rebuilt = order;
+                    self.role.report.rebuilt = order;
                 }
-                self.follower = Follower::default();
+                self.role.follower = Follower::default();
                 self.is_changing = true;
                 Ok(ServerState::Starting)
             }
             Progress::Failed(error) => {
-                self.follower.running = None;
-                self.follower.failed_rewinds += u32::from(!is_copy);
-                self.follower.note_failure(transfer, &error);
+                self.role.follower.running = None;
+                self.role.follower.failed_rewinds += u32::from(!is_copy);
+                self.role.follower.note_failure(transfer, &error);
                 Err(error.into())
             }
         }
@@ -156,11 +163,11 @@ impl<E: Engine, L> Role<E, L> {
 
     /// Cancels a copy from a server that is no longer the primary. A cancelled rewind would leave no usable data.
     pub(super) fn cancel_needless_copy(&mut self, duty: &Duty) {
-        let Some(Running { transfer: Transfer::Copy(_), generation, .. }) = self.follower.running else {
+        let Some(Running { transfer: Transfer::Copy(_), generation, .. }) = self.role.follower.running else {
             return;
         };
         if !matches!(duty, Duty::Follow(source) if source.generation == generation) {
-            self.follower.running = None;
+            self.role.follower.running = None;
             self.engine.cancel();
         }
     }

@@ -3,14 +3,14 @@
 use super::{
     Counts, Data, HOSTS, LAYOUT, Options, SETTINGS, Violation,
     checker::{Checker, require},
-    disk::{Disk, ImageFile, SECTORS, Sector, sectors_of},
+    disk::{Disk, ImageFile, SECTORS},
     mistakes::Cause,
     network::Link,
     roles::{Confirming, Roles},
 };
 use crate::sim::rng::Rng;
 use cluster_core::{
-    ids::{Generation, NodeId},
+    ids::NodeId,
     time::Instant,
     volume::{
         CatchUpMode, CloseReason, Content, Effect, Event, Extent, LinkId, Server, Status, ToPrimary,
@@ -21,7 +21,6 @@ use core::fmt;
 
 /// How many requests a service has open at a time.
 const OPEN_REQUESTS_MAX: usize = 4;
-const WRITE_BLOCKS_MAX: u64 = 3;
 /// How far behind the host's copy of the ledger a late order may be.
 pub const LATE_ENTRIES_MAX: usize = 6;
 
@@ -184,17 +183,7 @@ impl<'a> World<'a> {
         if disk.is_idle() || self.now < *disk_stalled_until {
             return Ok(());
         }
-        let before = disk.cached.header;
-        disk.work(&mut self.rng);
-        if let (Content::Consistent(parent), Content::Consistent(generation)) =
-            (before.content, disk.cached.header.content)
-        {
-            self.checker.note_generation(
-                generation,
-                disk.cached.sectors,
-                (!before.had_io_error).then_some(parent),
-            );
-        }
+        self.checker.watch_disk(disk, &mut self.rng);
         self.check_image(host)?;
         while let Some((operation, output)) = self.hosts[host].disk.take_result() {
             self.distort_result(host, &operation, &output);
@@ -231,23 +220,8 @@ impl<'a> World<'a> {
             return Ok(());
         }
         self.hosts[host].open_requests += 1;
-        let event = if self.rng.percent(25) {
-            Event::Flush(self.checker.begin_flush(generation))
-        } else {
-            self.random_write(generation)
-        };
+        let event = self.checker.random_request(generation, &self.hot_blocks, &mut self.rng);
         self.dispatch(host, event)
-    }
-
-    fn random_write(&mut self, generation: Generation) -> Event<Data> {
-        let first_block = self.rng.between(self.hot_blocks.start, self.hot_blocks.end);
-        let extent = first_block..LAYOUT.blocks.min(first_block + self.rng.between(1, WRITE_BLOCKS_MAX + 1));
-        let io = self.checker.begin_write(generation, extent.clone());
-        Event::Write {
-            io,
-            first_block,
-            data: (io.0 as Sector).to_le_bytes().repeat(sectors_of(&extent).len()),
-        }
     }
 
     /// A host that is cut off repeats the order that it knows. Any host may get an older order late.

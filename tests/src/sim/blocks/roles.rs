@@ -1,4 +1,4 @@
-//! The roles of ADR 0020, reduced to what the servers of a volume see of them. `cargo sim --database` checks the real rules.
+//! The roles of ADR 0020, reduced to what the servers of a volume see of them. `cargo sim --volume` checks the real rules.
 
 use super::{HOSTS, Mistake, world::World};
 use cluster_core::{

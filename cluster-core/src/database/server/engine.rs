@@ -1,15 +1,13 @@
 //! What the roles need of a database. Each method is called again and again, and returns soon unless it says otherwise.
 
-use crate::protocol::Message;
-use cluster_core::{
+use crate::{
     database::duty::{Lead, Source},
-    ids::{CopyId, Generation},
+    ids::{CopyId, Generation, LeaseEpoch},
     ledger::{ArchiveReport, DataMark, Leading, RestoredState, ServerSoftware, UpgradeReport},
 };
-use std::path::PathBuf;
 
 /// How data becomes that of a standby.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Transfer {
     /// A new copy replaces the data, which is kept.
     Copy(Keep),
@@ -18,7 +16,7 @@ pub enum Transfer {
 }
 
 /// For how long replaced data is kept.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Keep {
     /// It may have confirmed commits that the primary lacks.
     ForGood,
@@ -34,7 +32,7 @@ pub enum Progress<E> {
 }
 
 /// Where the records of a server end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Position {
     Exactly(u64),
     AtLeast(u64),
@@ -64,8 +62,8 @@ pub struct Condition {
     pub is_stalled: bool,
     /// As the primary it would fail its clients.
     pub is_impaired: bool,
-    /// The newest directory with replaced data that may have commits.
-    pub kept: Option<PathBuf>,
+    /// The newest directory with replaced data that may have commits. Empty if there is none.
+    pub kept: String,
     /// What is wrong although the server does its duty, the most urgent first.
     pub problems: Vec<String>,
     /// The order of a restore whose data the engine has prepared itself, and how that has ended.
@@ -79,8 +77,11 @@ pub struct Condition {
 pub trait Engine {
     type Error: std::error::Error;
 
-    /// Takes the settings, users and hosts of the newest orders.
-    fn configure(&mut self, message: &Message);
+    /// Adds a line to the output of the instance.
+    fn say(&self, text: &str);
+
+    /// Asks the guard to watch a lease, or none. Returns whether it does.
+    fn watch_lease(&mut self, epoch: LeaseEpoch) -> Result<bool, Self::Error>;
 
     /// Watches the server and its disk. After an error the instance must exit, as when a primary has crashed.
     fn watch(&mut self) -> Result<(), Self::Error>;

@@ -1,12 +1,13 @@
 //! Knows all that services have written and flushed, and judges images by that.
 
 use super::{
-    LAYOUT,
-    disk::{ImageFile, SECTORS, Sector, sectors_of},
+    Data, LAYOUT,
+    disk::{Disk, ImageFile, SECTORS, Sector, sectors_of},
 };
+use crate::sim::rng::Rng;
 use cluster_core::{
     ids::Generation,
-    volume::{Content, Extent, IoId, Stamp},
+    volume::{Content, Event, Extent, IoId, Stamp},
 };
 use std::collections::BTreeMap;
 
@@ -29,6 +30,8 @@ pub enum Violation {
     #[error("the volume doesn't serve with three equal copies after the faults")]
     NoRecovery,
 }
+
+const WRITE_BLOCKS_MAX: u64 = 3;
 
 type Sectors = [Sector; SECTORS];
 
@@ -85,11 +88,11 @@ impl Checker {
         }
     }
 
-    pub fn begin_write(&mut self, generation: Generation, extent: Extent) -> IoId {
+    fn begin_write(&mut self, generation: Generation, extent: Extent) -> IoId {
         self.begin(generation, Request::Write { extent, flushed: self.mounts[&generation].flushed })
     }
 
-    pub fn begin_flush(&mut self, generation: Generation) -> IoId {
+    fn begin_flush(&mut self, generation: Generation) -> IoId {
         self.begin(generation, Request::Flush { completed: self.mounts[&generation].completed })
     }
 
@@ -118,6 +121,38 @@ impl Checker {
             }
         }
         require(mount.successors.iter().all(|image| contains(image, &mount.flushed)), Violation::LostFlush)
+    }
+
+    /// Whether the image has all that services have flushed up to this generation.
+    pub fn has_all_flushes(&self, generation: Generation, file: &ImageFile) -> bool {
+        let mut mounts = self.mounts.range(..=generation).map(|(_, mount)| mount);
+        mounts.all(|mount| mount.flushed == mount.initial || contains(&file.sectors, &mount.flushed))
+    }
+
+    /// Begins a flush, or a write that begins in these blocks.
+    pub fn random_request(&mut self, generation: Generation, blocks: &Extent, rng: &mut Rng) -> Event<Data> {
+        if rng.percent(25) {
+            return Event::Flush(self.begin_flush(generation));
+        }
+        let first_block = rng.between(blocks.start, blocks.end);
+        let extent = first_block..LAYOUT.blocks.min(first_block + rng.between(1, WRITE_BLOCKS_MAX + 1));
+        let io = self.begin_write(generation, extent.clone());
+        Event::Write {
+            io,
+            first_block,
+            data: (io.0 as Sector).to_le_bytes().repeat(sectors_of(&extent).len()),
+        }
+    }
+
+    /// Lets the disk run one operation, and notes a generation that begins with it.
+    pub fn watch_disk(&mut self, disk: &mut Disk, rng: &mut Rng) {
+        let before = disk.cached.header;
+        disk.work(rng);
+        if let (Content::Consistent(parent), Content::Consistent(generation)) =
+            (before.content, disk.cached.header.content)
+        {
+            self.note_generation(generation, disk.cached.sectors, (!before.had_io_error).then_some(parent));
+        }
     }
 
     pub fn has_exactly_all_writes(&self, generation: Generation, file: &ImageFile) -> bool {

@@ -1,0 +1,222 @@
+//! The I/O processes: each runs the real protocol for one image, on the simulated disk and network.
+
+use super::VolumeWorld;
+use crate::sim::{
+    blocks::{self, Data, SETTINGS, checker::require, disk::Handling, network::Link},
+    check::Violation,
+    world::World,
+};
+use cluster_core::{
+    ids::{InstanceId, NodeId},
+    time::Instant,
+    volume::{CloseReason, Effect, Event, Header, LinkId, Order, Server, Status, ToStandby},
+};
+use core::time::Duration;
+
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(3);
+/// The most operations of each disk, and messages of each connection, in one tick.
+const ROUNDS_MAX: u64 = 12;
+
+pub(super) struct IoProcess {
+    pub owner: InstanceId,
+    pub server: Server,
+    /// As its owner has last read them.
+    pub status: Status,
+    pub header: Header,
+    /// As its owner has last sent them.
+    pub order: Option<Order>,
+    pub peers: Vec<NodeId>,
+    /// Of a standby.
+    pub caught_up_by: Option<LinkId>,
+    pub open_requests: usize,
+    pub waits_since: Option<Instant>,
+}
+
+/// `Link` numbers its hosts.
+const fn number(node: NodeId) -> usize {
+    node.0 as usize
+}
+
+const fn nodes_of(link: &Link) -> [NodeId; 2] {
+    [NodeId(link.primary.host as u64), NodeId(link.standby.host as u64)]
+}
+
+impl VolumeWorld {
+    pub(super) fn io(&mut self, node: NodeId) -> Option<&mut IoProcess> {
+        self.images.get_mut(&node)?.io.as_mut()
+    }
+
+    fn link(&mut self, id: LinkId) -> &mut Link {
+        &mut self
+            .links
+            .iter_mut()
+            .find(|(link, _)| link.id == id)
+            .expect("servers use only their open connections")
+            .0
+    }
+}
+
+impl World {
+    pub(super) fn start_io(&mut self, node: NodeId, owner: InstanceId) {
+        let image = self.volume.images.get_mut(&node).expect("the host has an image");
+        let (header, mut effects) = (image.disk.cached.header, Vec::new());
+        let server = Server::open(SETTINGS, header, image.disk.cached.stamps.clone(), &mut effects);
+        image.io = Some(IoProcess {
+            owner,
+            server,
+            status: Status::Pending,
+            header,
+            order: None,
+            peers: Vec::new(),
+            caught_up_by: None,
+            open_requests: 0,
+            waits_since: None,
+        });
+        effects.into_iter().for_each(|effect| self.carry_out_io(node, effect));
+    }
+
+    pub(super) fn stop_io(&mut self, node: NodeId) {
+        if let Some(image) = self.volume.images.get_mut(&node) {
+            image.io = None;
+            image.disk.abandon_operations();
+        }
+        self.volume.links.iter_mut().for_each(|(link, _)| link.close_at(number(node)));
+    }
+
+    pub(super) fn transfer_blocks(&mut self) {
+        self.expire_links();
+        let open = self
+            .volume
+            .images
+            .iter()
+            .filter(|(node, image)| image.io.is_some() && !self.hosts[*node].guards_stopped);
+        let nodes: Vec<NodeId> = open.map(|(node, _)| *node).collect();
+        for node in &nodes {
+            self.connect_copies(*node);
+            self.dispatch(*node, Event::Tick);
+        }
+        for _ in 0..self.rng.between(1, ROUNDS_MAX) {
+            for node in &nodes {
+                self.let_disk_work(*node);
+                self.receive_blocks(*node);
+            }
+        }
+    }
+
+    fn reach_each_other(&self, [one, other]: [NodeId; 2]) -> bool {
+        let answers = |node: NodeId| self.hosts[&node].up && !self.hosts[&node].guards_stopped;
+        self.net.passes(one, other) && self.net.passes(other, one) && answers(one) && answers(other)
+    }
+
+    fn expire_links(&mut self) {
+        self.volume.links.retain(|(link, _)| link.primary.is_open || link.standby.is_open);
+        for position in 0..self.volume.links.len() {
+            let nodes = nodes_of(&self.volume.links[position].0);
+            let works = self.reach_each_other(nodes);
+            let (link, worked_at) = &mut self.volume.links[position];
+            if works {
+                *worked_at = self.now;
+            } else if self.now.since(*worked_at) >= CONNECTION_TIMEOUT {
+                let (id, were_open) =
+                    (link.id, [&mut link.primary.is_open, &mut link.standby.is_open].map(core::mem::take));
+                for (node, _) in nodes.into_iter().zip(were_open).filter(|(_, was_open)| *was_open) {
+                    self.dispatch(node, Event::Disconnected(id));
+                }
+            }
+        }
+    }
+
+    fn connect_copies(&mut self, primary: NodeId) {
+        let leading = self.volume.io(primary).filter(|io| matches!(io.status, Status::Leading { .. }));
+        for node in leading.map(|io| io.peers.clone()).unwrap_or_default() {
+            let is_connected = self
+                .volume
+                .links
+                .iter()
+                .any(|(link, _)| link.primary.is_open && nodes_of(link) == [primary, node]);
+            let is_accepted = self.volume.io(node).is_some_and(|io| io.peers.contains(&primary));
+            if !is_connected && is_accepted && self.reach_each_other([primary, node]) {
+                let link = LinkId(self.rng.next());
+                self.volume.links.push((Link::new(link, number(primary), number(node)), self.now));
+                self.dispatch(primary, Event::Connected { link, node });
+            }
+        }
+    }
+
+    fn let_disk_work(&mut self, node: NodeId) {
+        let VolumeWorld { images, checker, .. } = &mut self.volume;
+        let Some(disk) = images.get_mut(&node).map(|image| &mut image.disk).filter(|disk| !disk.is_idle())
+        else {
+            return;
+        };
+        if self.hosts[&node].slow_disk_until > self.now && self.rng.percent(95) {
+            return;
+        }
+        checker.watch_disk(disk, &mut self.rng);
+        let checked = checker.check(&disk.after_power_failure(&mut self.rng), false);
+        let results: Vec<_> = core::iter::from_fn(|| disk.take_result()).collect();
+        self.fail_volume(node, checked);
+        results.into_iter().for_each(|(_, output)| self.dispatch(node, Event::DiskDone(output)));
+    }
+
+    fn receive_blocks(&mut self, node: NodeId) {
+        for position in 0..self.volume.links.len() {
+            let (link, worked_at) = &mut self.volume.links[position];
+            if *worked_at == self.now
+                && nodes_of(link).contains(&node)
+                && let Some(event) = link.receive_at(number(node))
+            {
+                self.dispatch(node, event);
+            }
+        }
+    }
+
+    pub(super) fn dispatch(&mut self, node: NodeId, event: Event<Data>) {
+        let io = self.volume.io(node).expect("only a running process gets events");
+        match event {
+            Event::FromPrimary(link, ToStandby::CaughtUp) => io.caught_up_by = Some(link),
+            Event::Disconnected(link) if io.caught_up_by == Some(link) => io.caught_up_by = None,
+            _ => {}
+        }
+        let mut effects = Vec::new();
+        io.server.step(self.now, event, &mut effects);
+        effects.into_iter().for_each(|effect| self.carry_out_io(node, effect));
+    }
+
+    fn carry_out_io(&mut self, node: NodeId, effect: Effect<Data>) {
+        let image = self.volume.images.get_mut(&node).expect("the host has an image");
+        let io = image.io.as_mut().expect("only a running process has effects");
+        match effect {
+            Effect::Disk(operation) => image.disk.submit(operation, Handling::Correct),
+            Effect::ToStandby(link, message) => self.volume.link(link).standby.inbox.push_back(message),
+            Effect::ToPrimary(link, message) => self.volume.link(link).primary.inbox.push_back(message),
+            Effect::Close(link, reason) => {
+                io.caught_up_by.take_if(|own| *own == link);
+                self.volume.link(link).close_at(number(node));
+                self.fail_volume(
+                    node,
+                    require(reason != CloseReason::InvalidMessage, blocks::Violation::Misunderstanding),
+                );
+            }
+            Effect::Complete(request) => {
+                io.open_requests -= 1;
+                io.waits_since = (io.open_requests > 0).then_some(self.now);
+                if self.volume.checker.is_flush(request) {
+                    self.stats.flushes += 1;
+                    self.volume.flushed_at = self.now;
+                }
+                let checked = self.volume.checker.complete(request);
+                self.fail_volume(node, checked);
+            }
+            Effect::Reject(_) => self.fail_volume(node, Err(blocks::Violation::Misunderstanding)),
+        }
+    }
+
+    pub(super) fn fail_volume(&mut self, node: NodeId, checked: Result<(), blocks::Violation>) {
+        let at_ms = self.now.as_millis();
+        self.fail(checked.map_err(|broken| Violation {
+            promise: "no flush is lost",
+            what: format!("n{} at {at_ms} ms: {broken}", node.0),
+        }));
+    }
+}
