@@ -118,22 +118,26 @@ impl Database<'_> {
         let is_current = |held: &Held<'_>| {
             self.has_data(held) && (held.progress().0 == primary.generation || primary.leading.is_none())
         };
-        let (current, outdated): (Vec<_>, Vec<_>) = self.held().into_iter().partition(is_current);
+        let held = self.held();
+        let current: Vec<Held<'_>> = held.iter().copied().filter(is_current).collect();
         let position = current.first().map_or(0, |best| best.position);
 
-        let mut complete = self.nodes_with_every_commit();
-        complete.retain(|node| {
-            self.ledger.nodes.contains_key(node) && outdated.iter().all(|held| held.server.node != *node)
-        });
-        let is_known = current.iter().any(|held| complete.contains(&held.server.node));
-        // Without any complete copy, what the archive lacks is lost already.
-        if is_known || complete.is_empty() {
-            return LastCommits::EndAt(End { position, branch, needs_own_wal: false });
+        let end = |position, needs_own_wal| LastCommits::EndAt(End { position, branch, needs_own_wal });
+        let complete = self.nodes_with_every_commit();
+        if current.iter().any(|held| complete.contains(&held.server.node)) {
+            return end(position, false);
         }
-        if !complete.contains(&restoring) {
+        // Their hosts are away, or their servers don't start.
+        let is_unknown = |node: &NodeId| {
+            self.ledger.nodes.contains_key(node) && held.iter().all(|held| held.server.node != *node)
+        };
+        if is_unknown(&restoring) && complete.contains(&restoring) {
+            return end(position.max(primary.leading.as_ref().map_or(0, |leading| leading.reached)), true);
+        }
+        if self.nodes().any(|node| node != restoring && is_unknown(&node)) {
             return LastCommits::OutOfReach;
         }
-        let reached = primary.leading.as_ref().map_or(0, |leading| leading.reached);
-        LastCommits::EndAt(End { position: position.max(reached), branch, needs_own_wal: true })
+        // No other server has more, so what this one and the archive lack is lost already.
+        end(position, is_unknown(&restoring))
     }
 }

@@ -166,6 +166,7 @@ fn after_a_crash_latest_must_reach_the_furthest_server() {
     let (order, generation) = (restore(&story).order, story.database().generation());
     story.archives("n3", |report| report.caught_up = Some(order));
     story.crashes("n1");
+    story.start("n1");
     for (node, position) in [("n3", 700), ("n2", 800), ("n1", 750)] {
         assert_eq!(restore(&story).last_commits, LastCommits::Ending);
         story.holds(node, Some(generation), position);
@@ -195,6 +196,17 @@ fn latest_does_not_give_up_commits_that_a_lost_host_or_damaged_data_may_have() {
         last_commits(&["n2"], &["n1"]),
         ("n2", LastCommits::EndAt(End { needs_own_wal: true, .. }))
     ));
+}
+
+#[test]
+fn with_empty_complete_copies_latest_waits_for_any_other_copy() {
+    let mut story = Story::archived();
+    story.loses("n3");
+    ["n1", "n2"].into_iter().for_each(|node| story.holds(node, None, 0));
+    story.0.ok(change(RoleChange::ArchiveOrdered(ArchiveOrder::Restore(RestorePoint::Latest))));
+    let order = story.archive_orders("n1").restore.unwrap().order;
+    story.archives("n1", |report| report.caught_up = Some(order));
+    assert_eq!(story.archive_orders("n1").restore.unwrap().last_commits, LastCommits::OutOfReach);
 }
 
 #[test]

@@ -119,10 +119,15 @@ pub enum Fault {
     )]
     NotArchived,
     #[error(
-        "the restored data would lack the database's last commits, because {0}. Try again once that has \
-         changed, or restore without them with `--at latest --accept-loss`"
+        "the restored data would lack the database's last commits, because {0}. To restore without them, use \
+         `--at latest --accept-loss`"
     )]
     LacksLastCommits(&'static str),
+    #[error(
+        "the archive ends with commits that an earlier restore has undone, and has nothing from after that restore. \
+         Restore to a time instead; `holdfast events` shows the time of that restore"
+    )]
+    Abandoned,
     #[error("the recovery has ended at the position {0}, before its target; the WAL there may be damaged")]
     EndedEarly(String),
     #[error("the backup {0} can't be restored: {1}")]

@@ -105,6 +105,9 @@ impl Recovery {
         for route in
             catalogue.routes_to(self.point.time(), self.target.version, self.present).iter().take(tried)
         {
+            if self.point.time().is_none() && route.is_abandoned(self.present) {
+                return Err(Fault::Abandoned.into());
+            }
             match self.try_backups(&catalogue, route, &runner.filling(&self.target.aside)) {
                 Err(Error::Archive(failure @ Fault::NotReached(_))) => {
                     first_failure = first_failure.or(Some(failure));

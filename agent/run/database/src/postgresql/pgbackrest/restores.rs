@@ -188,7 +188,7 @@ impl Postgresql {
             }
             // The database would be down for as long as a whole recovery takes.
             LastCommits::Ending | LastCommits::EndAt(_) | LastCommits::OutOfReach => {
-                Err(Fault::LacksLastCommits("the restoring server has restarted").into())
+                Err(Fault::LacksLastCommits("the restoring server has restarted. Try again").into())
             }
         };
         self.restores.restoring = Some(wanted.order);

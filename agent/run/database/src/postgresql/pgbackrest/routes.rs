@@ -46,6 +46,19 @@ impl Route<'_> {
         self.archive.segment_on_the_way_to(self.timeline, start)
     }
 
+    /// Whether a restore has left this route in the middle, and nothing has continued the route since.
+    pub fn is_abandoned(&self, present: Option<Branch>) -> bool {
+        let leaves_it = |(ancestor, fork): &(u32, u64)| {
+            *ancestor == self.timeline && self.archive.goes_beyond(*ancestor, *fork)
+        };
+        let mut later = self
+            .archive
+            .histories
+            .values()
+            .filter(|history| history.archived_at.0 + ROUNDING_MS >= self.to.0);
+        !self.is_on(present) && later.any(|history| history.ancestors.iter().any(leaves_it))
+    }
+
     /// Whether the archive has WAL that the database has written after this route's, and that the route doesn't reach.
     pub fn ends_at_gap(&self, present: Option<Branch>) -> bool {
         let is_later = |segment: &Segment| {
@@ -339,6 +352,17 @@ mod tests {
             1,
             "the new timeline lacks the rows of minute 5"
         );
+    }
+
+    #[test]
+    fn a_timeline_that_a_restore_has_left_is_not_the_latest_state() {
+        let is_abandoned = |segment, at| {
+            let story = Story::new().backup(1, 1, 1).wal(1, 1..=9, 0).fork(2, &[(1, segment)], at);
+            story.catalogue().routes_to(None, 15, None)[0].is_abandoned(None)
+        };
+        assert!(is_abandoned(3, 10));
+        assert!(!is_abandoned(10, 10), "a failover continues it");
+        assert!(!is_abandoned(3, 5), "another cluster has restored it, and this one has continued");
     }
 
     #[test]

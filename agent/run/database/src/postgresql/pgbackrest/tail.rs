@@ -94,9 +94,10 @@ impl Tail {
             _ => return Err(Fault::EndedEarly(reached.to_string())),
         };
         let cause = if end.branch.is_some_and(|branch| branch != replayed) {
-            "they are on a newer timeline than the one that was restored from the archive"
+            "they are on a newer timeline than the one that was restored from the archive. If a primary runs, try again"
         } else if reached.0 < end.position || (end.needs_own_wal && !self.ends_at(route, reached)) {
-            "neither the archive nor the restoring server has all of their WAL"
+            "neither the archive nor the restoring server has all of their WAL. If another server has it, move the data \
+             directories without it away, and try again"
         } else {
             return Ok(());
         };
