@@ -64,7 +64,7 @@ impl RuleCheck {
     #[must_use]
     pub fn problems(&self, ledger: &Ledger, absences: &BTreeMap<NodeId, Absences>) -> Vec<RuleProblem> {
         let has_rules = |over| self.0.iter().any(|(rule, _)| rule.over == over);
-        let workloads = ledger.workloads.iter().filter(|(_, w)| !w.deleted && has_rules(Over::Workloads));
+        let workloads = ledger.listed_workloads().filter(|(_, w)| !w.deleted && has_rules(Over::Workloads));
         let workloads: Vec<(&str, &Workload, Facts)> =
             workloads.map(|(name, w)| (name.as_str(), w, facts::fixed_of_workload(name, w))).collect();
         let mut without_node: Vec<&(Rule, Condition)> =

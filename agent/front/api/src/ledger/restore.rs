@@ -157,7 +157,8 @@ fn divide(file: &[u8], now: WallTime, mut access: Access) -> Result<Divided, Sta
         |error| errors::invalid("UNREADABLE_FILE", format!("the file can't be restored: {error}"));
     let saved = holdfast_ledger_file::decode(file).map_err(unreadable)?;
     let (origin, mut content) = saved.ledger.into_saved(saved.saved_at, now);
-    let workloads = u32::try_from(content.workloads.len()).unwrap_or(u32::MAX);
+    let listed = content.workloads.values().filter(|workload| !workload.spec.is_volume());
+    let workloads = u32::try_from(listed.count()).unwrap_or(u32::MAX);
     let has_links = content.alerting.as_ref().is_some_and(|alerting| alerting.ack_url.is_some());
     if let Some(saved) = &content.access {
         let before = access.clone();
