@@ -143,11 +143,11 @@ impl Recovery {
             tail: self.tail.as_ref(),
             runner,
         };
-        self.unpack(route, runner)?;
+        self.unpack(catalogue, route, runner)?;
         let replayed = match self.point {
             RestorePoint::At(time) => {
                 let replayed = self.replay_to_time(catalogue, &replay, time)?;
-                self.without_later_removal(&replay, replayed)?
+                self.without_later_removal(catalogue, &replay, replayed)?
             }
             RestorePoint::Latest => replay_whole(&replay)?,
             RestorePoint::BeforeGap => replay.run(Stop::EndOfArchive)?,
@@ -162,7 +162,7 @@ impl Recovery {
         })
     }
 
-    fn unpack(&self, route: &Route<'_>, runner: &Runner) -> Result<()> {
+    fn unpack(&self, catalogue: &Catalogue, route: &Route<'_>, runner: &Runner) -> Result<()> {
         let (data, label) = (&empty_directory(self.target.path.clone())?, &route.backup.label);
         self.check_no_tablespaces(label, runner)?;
         check_space(data, route.backup.bytes.saturating_add(WAL_BYTES))?;
@@ -172,7 +172,7 @@ impl Recovery {
             Err(Error::Exited(exit)) => return Err(Fault::Backup(label.clone(), exit.last_lines).into()),
             other => other?,
         };
-        timelines::reserve(data, route.timeline, route.archive.highest_timeline())?;
+        timelines::reserve(data, route.timeline, catalogue.highest_timeline_of(route.archive.system))?;
         files::replace(&data.join("recovery.signal"), &[])?;
         files::remove(&data.join("standby.signal"))?;
         // ALTER SYSTEM would override the private settings.
@@ -212,7 +212,12 @@ impl Recovery {
 
     /// A replay to a time includes the beginning of the next transaction, and `DROP DATABASE` acts before its commit. If a
     /// database is affected, a second replay stops right after the last transaction that is wanted.
-    fn without_later_removal(&self, replay: &Replay<'_>, first: Replayed) -> Result<Replayed> {
+    fn without_later_removal(
+        &self,
+        catalogue: &Catalogue,
+        replay: &Replay<'_>,
+        first: Replayed,
+    ) -> Result<Replayed> {
         if first.invalid_databases.is_empty() && first.failure.is_none() {
             return Ok(first);
         }
@@ -220,7 +225,7 @@ impl Recovery {
             "a restored database doesn't open, so the recovery is repeated up to the last wanted transaction",
         );
         let stop = last_transaction::stop_before(first.position, replay)?;
-        self.unpack(replay.route, replay.runner)?;
+        self.unpack(catalogue, replay.route, replay.runner)?;
         let second = replay.run(stop)?;
         if second.last_transaction_at < first.last_transaction_at {
             return Err(Fault::EndedEarly(second.position.to_string()).into());

@@ -160,6 +160,12 @@ impl Catalogue {
         routes
     }
 
+    /// After an upgrade that was rolled back, the same database has two archives.
+    pub fn highest_timeline_of(&self, system: u64) -> u32 {
+        let own = self.archives.iter().filter(|archive| archive.system == system);
+        own.map(Archive::highest_timeline).max().unwrap_or_default()
+    }
+
     /// The routes to try for this time, the best first. `None`: for the end of the archive.
     pub fn routes_to(&self, time: Option<WallTime>, version: u32, present: Option<Branch>) -> Vec<Route<'_>> {
         let mut routes = self.routes();
@@ -363,6 +369,13 @@ mod tests {
         assert!(is_abandoned(3, 10));
         assert!(!is_abandoned(10, 10), "a failover continues it");
         assert!(!is_abandoned(3, 5), "another cluster has restored it, and this one has continued");
+    }
+
+    #[test]
+    fn the_timelines_after_a_rollback_are_not_used_again() {
+        let archive = |system, timeline| Archive { system, ..Story::new().wal(timeline, 1..=2, 0).0 };
+        let catalogue = Catalogue { archives: vec![archive(1, 7), archive(2, 20), archive(1, 9)] };
+        assert_eq!(catalogue.highest_timeline_of(1), 9);
     }
 
     #[test]
