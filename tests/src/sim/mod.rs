@@ -75,7 +75,7 @@ pub enum Break {
     UnguardedPrimary,
     /// The keeper doesn't revoke the page of a replaced epoch.
     KeepsFormerPages,
-    /// The flushes of a volume don't wait for the confirming copy.
+    /// The flushes of a volume don't wait for the confirming copy, although its primary reports that they do.
     UnconfirmedFlushes,
 }
 

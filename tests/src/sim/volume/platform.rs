@@ -105,6 +105,12 @@ impl Platform for Site<'_> {
             return Ok(());
         };
         io.status = io.server.status();
+        if self.world.options.put_back == Break::UnconfirmedFlushes
+            && let (Status::Leading { proven_round, .. }, Some(Order::Lead { round, .. })) =
+                (&mut io.status, io.order)
+        {
+            *proven_round = Some(round);
+        }
         match io.status {
             Status::Holding { header, .. } | Status::Following { header, .. } => io.header = header,
             Status::Leading { generation, .. } => {
