@@ -165,5 +165,7 @@ features! {
         ReplacedCopies,
         /// A volume without `size` grows for a restore or an import.
         RequestedGrowth,
+        /// The standby of a database or a volume starts again on its node while that is quarantined.
+        StandbysInQuarantine,
     }
 }

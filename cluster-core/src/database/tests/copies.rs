@@ -81,3 +81,21 @@ fn a_late_choice_of_a_standby_that_has_restarted_is_rejected() {
     story.crashes("n3");
     assert_eq!(story.0.refused(change(RoleChange::ConfirmerChosen { round, node: Some(id("n3")) })), "STALE");
 }
+
+#[test]
+fn a_standby_starts_again_on_a_quarantined_node_but_not_on_a_drained_one() {
+    let mut story = Story::whole(|spec| spec.strict = true);
+    for (node, drain) in [("n2", false), ("n3", true)] {
+        story.0.ok(Body::NodeHeldBack { node: id(node), drain, evidence: vec!["it is unreliable".into()] });
+    }
+    story.0.ok(Body::WorkloadStopped { name: "db".to_owned() });
+    (0..3).for_each(|index| story.0.report_ended("db", index));
+    story.0.ok(Body::WorkloadStarted { name: "db".to_owned() });
+    story.start("n1");
+    story.holds("n1", Some(story.database().generation()), 100);
+    story.decide_within(Duration::MAX);
+    story.serves(&[]);
+    assert!(!story.database().needs(id("n2")));
+    story.0.place("db", 1, "n2");
+    assert_eq!(story.0.refused(story.0.placed("db", 2, "n3")), "NODE_NOT_ELIGIBLE");
+}

@@ -100,6 +100,15 @@ impl Workload {
 }
 
 impl Ledger {
+    /// A copy that is on the node already is no new work. Without its server, commits would wait or be unprotected.
+    fn keeps_standbys_in_quarantine(&self, node: NodeId) -> bool {
+        self.has(Feature::StandbysInQuarantine)
+            && self
+                .nodes
+                .get(&node)
+                .is_some_and(|node| node.scheduling == Scheduling::Quarantined && node.is_there())
+    }
+
     /// Where an instance may start that isn't placed.
     #[must_use]
     pub fn data_place(&self, workload: &Workload, slot: &Slot) -> DataPlace {
@@ -121,7 +130,7 @@ impl Ledger {
         if let Some(database) = Database::of(self, workload) {
             return slot
                 .pinned
-                .filter(|node| database.needs(*node))
+                .filter(|node| database.needs(*node) || self.keeps_standbys_in_quarantine(*node))
                 .map_or(DataPlace::Anywhere, DataPlace::Only);
         }
         let Some(data) = workload.spec.storage.snapshots() else {
