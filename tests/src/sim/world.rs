@@ -132,7 +132,8 @@ pub(super) struct World {
     pub links: ServerLinks,
     pub stats: Stats,
     queue: BinaryHeap<Reverse<(Instant, u64)>>,
-    events: BTreeMap<u64, Event>,
+    /// Boxed, because the map would spend much of a run on moving them.
+    events: BTreeMap<u64, Box<Event>>,
     next_event: u64,
     pub(super) streams: BTreeSet<(NodeId, NodeId)>,
     pub(super) at_most_once: AtMostOnce,
@@ -255,7 +256,7 @@ impl World {
             self.now = at;
             let event = self.events.remove(&id).expect("each event is queued once");
             self.record_event(&event);
-            self.handle(event);
+            self.handle(*event);
         }
     }
 
@@ -269,7 +270,7 @@ impl World {
     pub fn after(&mut self, delay: Duration, event: Event) {
         self.next_event += 1;
         self.queue.push(Reverse((self.now + delay, self.next_event)));
-        self.events.insert(self.next_event, event);
+        self.events.insert(self.next_event, Box::new(event));
     }
 
     pub fn trace(&self, line: impl FnOnce() -> String) {
