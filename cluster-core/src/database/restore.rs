@@ -5,7 +5,7 @@
 
 use super::{Database, Server, archive::Branch, succession::Held};
 use crate::{
-    ids::NodeId,
+    ids::{Generation, NodeId},
     ledger::{DatabaseRestore, Feature, Primary, RestorePoint},
 };
 use core::cmp::Reverse;
@@ -47,6 +47,11 @@ pub struct End {
 
 impl Database<'_> {
     #[must_use]
+    pub fn is_being_restored(&self) -> bool {
+        self.roles.restore.as_ref().is_some_and(|restore| !matches!(restore.download, Some(Err(_))))
+    }
+
+    #[must_use]
     pub fn restoring_server(&self) -> Option<NodeId> {
         let runs = |server: &Server<'_>| server.report().is_some() && self.ledger.is_back(server.node);
         let mut running = self.servers().filter(runs);
@@ -62,7 +67,7 @@ impl Database<'_> {
     /// WAL that the archive may lack.
     fn fitness_for_restore(&self, server: &Server<'_>) -> impl Ord + use<> {
         let generation = server.report().and_then(|report| report.data).map(|data| data.generation);
-        let has_every_commit = self.nodes_with_every_commit().contains(&server.node);
+        let has_every_commit = self.nodes_with_last_commits().contains(&server.node);
         let position =
             self.held().iter().find(|held| held.server.node == server.node).map(|held| held.position);
         (self.knows_level_4(server.node), generation, has_every_commit, position)
@@ -87,43 +92,67 @@ impl Database<'_> {
         let is_wanted = restore.point == Some(RestorePoint::Latest)
             && restore.ordered_at.is_some()
             && restore.download.is_none();
-        let Some((primary, system)) =
-            self.roles.primary.as_ref().zip(self.roles.system).filter(|_| is_wanted)
-        else {
+        let last = self.roles.primary.as_ref().zip(self.roles.system);
+        let may_exist = last.is_some() || restore.has_caught_up || self.may_have_earlier_data();
+        if !is_wanted || !may_exist {
             return LastCommits::Unwanted;
-        };
+        }
         if !restore.has_caught_up {
             return LastCommits::StillWritten;
         }
         if self.primary().is_some() || !self.has_no_writer() {
             return LastCommits::Ending;
         }
-        let timeline =
-            primary.leading.as_ref().map_or(self.roles.archive, |leading| leading.archive).timeline;
-        let branch = (timeline > 0).then_some(Branch { system, timeline });
-        match primary.stopped_at.filter(|_| primary.steps_down) {
+        let branch = last.and_then(|(primary, system)| {
+            let timeline =
+                primary.leading.as_ref().map_or(self.roles.archive, |leading| leading.archive).timeline;
+            (timeline > 0).then_some(Branch { system, timeline })
+        });
+        let primary = last.map(|(primary, _)| primary);
+        match primary.filter(|primary| primary.steps_down).and_then(|primary| primary.stopped_at) {
             Some(position) => LastCommits::EndAt(End { position, branch, needs_own_wal: false }),
             None if self.nodes().any(|node| self.is_getting_ready(node)) => LastCommits::Ending,
             None => self.last_commits_after_crash(primary, restore.node, branch),
         }
     }
 
+    /// For a database that hasn't served under these roles: whether a host may have data of a workload that was deleted,
+    /// or of a ledger that was restored.
+    pub(super) fn may_have_earlier_data(&self) -> bool {
+        let is_expected = self.roles.former_primary.is_some() && self.roles.primary.is_none();
+        let held = self.held();
+        let has_looked = |node| self.knows_level_4(node) || held.iter().any(|held| held.server.node == node);
+        self.nodes().any(|node| match self.server(node).and_then(|server| server.report()?.data) {
+            Some(data) => data.generation != Generation(0),
+            None => is_expected && !has_looked(node),
+        })
+    }
+
+    fn nodes_with_last_commits(&self) -> Vec<NodeId> {
+        match self.roles.system {
+            Some(_) => self.nodes_with_every_commit(),
+            None => self.roles.former_primary.into_iter().collect(),
+        }
+    }
+
+    /// `primary`: the last one, if the ledger knows it.
     fn last_commits_after_crash(
         &self,
-        primary: &Primary,
+        primary: Option<&Primary>,
         restoring: NodeId,
         branch: Option<Branch>,
     ) -> LastCommits {
+        let served = primary.and_then(|primary| Some((primary.generation, primary.leading.as_ref()?)));
         // The data of an earlier generation may have records that were rolled back since.
         let is_current = |held: &Held<'_>| {
-            self.has_data(held) && (held.progress().0 == primary.generation || primary.leading.is_none())
+            self.has_data(held) && served.is_none_or(|(generation, _)| held.progress().0 == generation)
         };
         let held = self.held();
         let current: Vec<Held<'_>> = held.iter().copied().filter(is_current).collect();
         let position = current.first().map_or(0, |best| best.position);
 
         let end = |position, needs_own_wal| LastCommits::EndAt(End { position, branch, needs_own_wal });
-        let complete = self.nodes_with_every_commit();
+        let complete = self.nodes_with_last_commits();
         if current.iter().any(|held| complete.contains(&held.server.node)) {
             return end(position, false);
         }
@@ -132,7 +161,7 @@ impl Database<'_> {
             self.ledger.nodes.contains_key(node) && held.iter().all(|held| held.server.node != *node)
         };
         if is_unknown(&restoring) && complete.contains(&restoring) {
-            return end(position.max(primary.leading.as_ref().map_or(0, |leading| leading.reached)), true);
+            return end(position.max(served.map_or(0, |(_, leading)| leading.reached)), true);
         }
         if self.nodes().any(|node| node != restoring && is_unknown(&node)) {
             return LastCommits::OutOfReach;

@@ -186,8 +186,8 @@ impl Database<'_> {
         if self.upgrade_forbids_promotion() {
             return databases::CHANGES_VERSION.with(&[&name]);
         }
-        let is_empty = held.iter().all(|held| !self.has_data(held));
-        let has_only_backups = self.roles.system.is_none() && is_empty && self.newest_base_backup().is_some();
+        let is_empty = self.roles.system.is_none() && !self.may_have_earlier_data();
+        let has_only_backups = is_empty && self.newest_base_backup().is_some();
         if has_only_backups && self.roles.ready_restore().is_none() {
             return databases::AWAITS_RESTORE.with(&[&name]);
         }

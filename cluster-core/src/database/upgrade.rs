@@ -59,10 +59,8 @@ impl<'l> Database<'l> {
     #[must_use]
     pub fn is_whole(&self) -> bool {
         let Some((primary, _)) = self.leading() else { return false };
-        let is_restoring =
-            self.roles.restore.as_ref().is_some_and(|restore| !matches!(restore.download, Some(Err(_))));
         !primary.steps_down
-            && !is_restoring
+            && !self.is_being_restored()
             && self.roles.switch.is_none()
             && self.nodes().all(|node| node == primary.node || self.is_fit(node))
     }

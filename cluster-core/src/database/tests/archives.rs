@@ -210,6 +210,33 @@ fn with_empty_complete_copies_latest_waits_for_any_other_copy() {
 }
 
 #[test]
+fn latest_looks_for_the_last_commits_of_a_database_that_was_deleted_and_applied_again() {
+    let last_commits = |has_data: bool| {
+        let mut story = Story::archived();
+        let (spec, generation) = (story.database().workload.spec.clone(), story.database().generation());
+        story.0.ok(Body::WorkloadDeleted { name: "db".to_owned() });
+        (0..3).for_each(|index| story.0.report_ended("db", index));
+        story.0.apply(spec);
+        for node in NODES {
+            story.start(node);
+            story.holds(node, None, 0);
+        }
+        if has_data {
+            story.says("n1", Some(generation), ServerState::Waits);
+            story.amends("n1", |report| report.trouble = "it has exited".to_owned());
+        }
+        story.0.ok(change(RoleChange::ArchiveOrdered(ArchiveOrder::Restore(RestorePoint::Latest))));
+        let restore = story.archive_orders("n1").restore.unwrap();
+        if restore.last_commits == LastCommits::StillWritten {
+            story.archives("n1", |report| report.caught_up = Some(restore.order));
+        }
+        story.archive_orders("n1").restore.unwrap().last_commits
+    };
+    assert!(matches!(last_commits(true), LastCommits::EndAt(End { needs_own_wal: true, .. })));
+    assert_eq!(last_commits(false), LastCommits::Unwanted);
+}
+
+#[test]
 fn a_cancelled_restore_replaces_nothing_although_its_download_ends() {
     let mut story = restore_of_latest();
     let order = story.archive_orders("n3").restore.unwrap().order;

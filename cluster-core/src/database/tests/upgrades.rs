@@ -1,7 +1,7 @@
 //! A major upgrade, and hosts that are lost at each of its stages.
 
 use super::*;
-use crate::ledger::{UpgradeReport, UpgradeResult, UpgradeStage};
+use crate::ledger::{DatabaseRestore, UpgradeReport, UpgradeResult, UpgradeStage};
 
 const NEW_SYSTEM: u64 = 78;
 const NEW_COPY: CopyId = CopyId(99);
@@ -176,4 +176,22 @@ fn an_upgrade_that_could_not_be_undone_is_refused() {
     }
     story.loses("n3");
     assert_eq!(story.0.refused(applied(version(18))), "INVALID");
+}
+
+#[test]
+fn a_rollback_waits_for_the_end_of_a_restore() {
+    let mut story = Story::promoted();
+    let restore = DatabaseRestore {
+        order: 1,
+        node: id("n1"),
+        snapshot: None,
+        download: None,
+        point: None,
+        ordered_at: None,
+        has_caught_up: false,
+    };
+    story.0.ledger.workloads.get_mut("db").unwrap().roles.as_mut().unwrap().restore = Some(restore);
+    assert_eq!(story.0.refused(change(RoleChange::UpgradeUndoOrdered)), "NOT_WANTED");
+    story.0.ok(change(RoleChange::RestoreCancelled));
+    story.0.ok(change(RoleChange::UpgradeUndoOrdered));
 }

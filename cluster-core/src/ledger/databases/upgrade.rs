@@ -11,7 +11,7 @@ use crate::{
     database::{Database, upgrade::Advance},
     ids::{CopyId, Generation, InstanceId, NodeId},
     ledger::{
-        EventType, Ledger, Rejection, RejectionReason, Reply, Workload, WorkloadSpec,
+        EventType, Feature, Ledger, Rejection, RejectionReason, Reply, Workload, WorkloadSpec,
         apply::{Entry, Outcome, reject},
         validate::{Checked, ensure},
     },
@@ -381,6 +381,12 @@ pub(super) fn finished(database: &Database<'_>, roles: &mut Roles) -> Result<Tex
 /// Returns the text of the event.
 pub(super) fn undo_ordered(database: &Database<'_>, roles: &mut Roles) -> Result<Text, Rejection> {
     let upgrade = with_way_back(database)?;
+    if database.ledger.has(Feature::ProvenRestores) && database.is_being_restored() {
+        return Err(reject(
+            RejectionReason::NotWanted,
+            databases::RESTORE_UNDER_WAY.with(&[&database.name()]),
+        ));
+    }
     roles.set_stage(UpgradeStage::Returning);
     roles.primary.iter_mut().for_each(|primary| primary.steps_down = true);
     Ok(databases::UNDO_ORDERED.with(&[&database.name(), &upgrade.from.version]))

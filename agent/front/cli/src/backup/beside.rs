@@ -115,6 +115,8 @@ fn copy_of(
             at.as_ref().map_or("any time".to_owned(), absolute)
         )));
     };
+    // Right after an upgrade or its rollback, the newest span is still that of the other version.
+    let is_present = at.is_none() && source.database.as_ref().is_some_and(|state| state.primary.is_some());
     let parent = database.path.rsplit_once('/').map_or("", |(parent, _)| parent);
     let port = (FIRST_PORT..)
         .find(|port| !used_ports.contains(port))
@@ -122,7 +124,7 @@ fn copy_of(
     let mut settings = database.settings;
     settings.extend(COPY_SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())));
     let copy = PostgresqlSpec {
-        version: span.version,
+        version: if is_present { database.version } else { span.version },
         // A deleted copy of the same name has left its data, which must not pass for this restore.
         path: format!("{parent}/{name}-{}", now_ms / 1_000),
         origin: Some(DatabaseOrigin {
@@ -184,5 +186,12 @@ mod tests {
             (15, "/var/lib/postgresql/17/old-60", None)
         );
         assert_eq!([5, 25, 40, 61].map(|seconds| copy(seconds).is_ok()), [false, false, true, false]);
+
+        let mut upgraded = source.clone();
+        let state = upgraded.database.as_mut().unwrap();
+        state.primary = Some("n1".to_owned());
+        state.archive.as_mut().unwrap().spans.pop();
+        let latest = copy_of(&upgraded, "new", None, &BTreeSet::new(), 60_000).unwrap();
+        assert_eq!(latest.postgresql.unwrap().version, 17);
     }
 }

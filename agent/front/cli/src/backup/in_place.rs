@@ -47,6 +47,12 @@ pub async fn finish(
     if let Some(why) = now.restore_error {
         return Err(CliError::Failed(format!("{name} wasn't restored, and is unchanged: {}", or_dash(&why))));
     }
+    // Restored data always gets a new primary.
+    if done.deleted || ordered.database.as_ref().is_some_and(|before| now.generation <= before.generation) {
+        return Err(CliError::Failed(format!(
+            "{name} wasn't restored: another command has ended the restore; see `holdfast events`"
+        )));
+    }
     let findings = if source == Source::Archive { archive::restored(&done) } else { String::new() };
     let rest = format!(
         "It has the data of {which}. Each server keeps the replaced data, with any later commits, beside its directory.\n"
