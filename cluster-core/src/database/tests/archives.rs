@@ -237,6 +237,26 @@ fn latest_looks_for_the_last_commits_of_a_database_that_was_deleted_and_applied_
 }
 
 #[test]
+fn a_restore_ends_with_its_server_or_its_repository() {
+    let mut stopped = restore_of_latest();
+    stopped.crashes("n3");
+    stopped.0.ok(Body::WorkloadStopped { name: "db".to_owned() });
+    stopped.0.report_ended("db", 1);
+    assert!(stopped.database().is_being_restored());
+    stopped.0.report_ended("db", 2);
+
+    let mut scaled_down = restore_of_latest();
+    scaled_down.0.apply(WorkloadSpec { replicas: 1, ..scaled_down.database().workload.spec.clone() });
+    scaled_down.0.report_ended("db", 2);
+
+    let mut without_archive = restore_of_latest();
+    without_archive.0.apply(spec(|_| ()));
+
+    let continues = [stopped, scaled_down, without_archive].map(|story| story.database().is_being_restored());
+    assert_eq!(continues, [false; 3]);
+}
+
+#[test]
 fn a_cancelled_restore_replaces_nothing_although_its_download_ends() {
     let mut story = restore_of_latest();
     let order = story.archive_orders("n3").restore.unwrap().order;

@@ -1,6 +1,7 @@
 //! Databases with standbys: the roles of their servers, and what the servers report.
 
 pub(super) mod archive;
+mod interrupted_restores;
 pub(super) mod report;
 pub(super) mod roles;
 mod servers;

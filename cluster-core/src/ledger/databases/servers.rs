@@ -28,6 +28,7 @@ impl Ledger {
         };
         let from = spec.from.as_ref().and_then(|from| self.node_by_name(from)).map(|(id, _)| id);
         self.begin_search(entry, name);
+        self.give_up_restore_without_repository(name);
         let at = self.retired_copies.iter().position(|(of, _)| of == name);
         let copies =
             at.and_then(|at| self.retired_copies.remove(at)).map(|(_, nodes)| nodes).unwrap_or_default();
@@ -73,25 +74,6 @@ impl Ledger {
             .filter(|_| is_wanted)
             .into_iter()
             .for_each(|roles| roles.outages.begin(since));
-    }
-
-    /// Otherwise the node would replace the data when it returns, perhaps days later.
-    pub(in crate::ledger) fn give_up_restores_on(&mut self, node: NodeId) {
-        let downloads = |database: &Database<'_>| {
-            database
-                .roles
-                .restore
-                .as_ref()
-                .is_some_and(|restore| restore.node == node && restore.download.is_none())
-        };
-        let names: Vec<String> =
-            Database::all(self).filter(downloads).map(|database| database.name().to_owned()).collect();
-        for name in names {
-            let restore = self.roles_mut(&name).and_then(|roles| roles.restore.as_mut());
-            restore
-                .into_iter()
-                .for_each(|restore| restore.download = Some(Err("its node was lost".to_owned())));
-        }
     }
 
     pub(in crate::ledger) fn database_restore_ordered(

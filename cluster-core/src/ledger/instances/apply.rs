@@ -74,6 +74,7 @@ impl Ledger {
         }
         self.note_end_of_primary(entry, reported, report);
         self.note_end_of_restore(reported, report);
+        self.give_up_restore_of_stopped_server(reported, report);
         match report {
             Report::Starting => self.apply_starting(reported),
             Report::Running { pid, started_at, unconfined } => {

@@ -63,7 +63,8 @@ impl Tail {
             let cause = match ordered {
                 LastCommits::EndAt(_) | LastCommits::Replayed => return Ok(()),
                 LastCommits::OutOfReach => {
-                    "they may be on a host that is away, or whose server doesn't start"
+                    "they may be on a host that is away, or whose server doesn't start. Find that host with \
+                     `holdfast workload show`, bring it back, and try again"
                 }
                 _ if began.elapsed() > ENDS_WITHIN => "the servers haven't reported where their WAL ends",
                 _ => {
