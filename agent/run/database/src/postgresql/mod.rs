@@ -27,6 +27,7 @@ mod session;
 pub(crate) mod snapshot;
 mod software;
 mod standby;
+mod torn_segment;
 mod transfer;
 mod upgrade;
 mod wal;

@@ -10,7 +10,7 @@ use super::{
     primary::{self, Primary},
     process::{Messages, Process},
     session::{self, Session, SessionError},
-    standby, wal,
+    standby, torn_segment, wal,
 };
 use crate::{
     background::{Task, is_over},
@@ -169,6 +169,9 @@ impl Postgresql {
         }
         self.dir.verify()?;
         self.remove_stale_files()?;
+        if part.is_standby() {
+            torn_segment::remove(self.dir.layout()?, &wal::directory(&self.host.path))?;
+        }
         self.dir.set_standby(part.is_standby())?;
         self.write_login_files()?;
         self.config.write(&self.message, &part)?;

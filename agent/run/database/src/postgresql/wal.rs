@@ -93,10 +93,15 @@ impl Layout {
     /// Whether the server has only prepared this segment for later records. It renames an old segment or fills a new one
     /// with zeros, so the first page has an earlier position than the name says. A file that can't be read isn't spare.
     pub fn is_spare(self, dir: &Path, segment: Segment) -> bool {
+        self.position_of_page(dir, segment, segment.start).is_some_and(|position| position < segment.start)
+    }
+
+    /// The position in the header of the page that begins at `page`. Once that page is written, they are equal.
+    pub fn position_of_page(self, dir: &Path, segment: Segment, page: u64) -> Option<u64> {
         let mut position = [0; 8];
-        File::open(dir.join(self.name(segment)))
-            .and_then(|opened| opened.read_exact_at(&mut position, PAGE_POSITION_OFFSET))
-            .is_ok_and(|()| u64::from_ne_bytes(position) < segment.start)
+        let file = File::open(dir.join(self.name(segment))).ok()?;
+        file.read_exact_at(&mut position, page - segment.start + PAGE_POSITION_OFFSET).ok()?;
+        Some(u64::from_ne_bytes(position))
     }
 
     /// Where the checkpoint record at this position ends. Each record begins with its length.
