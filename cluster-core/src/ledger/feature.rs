@@ -161,6 +161,8 @@ features! {
         /// The restore of a database knows the time of its order, and reports what it has reached. The repository is read
         /// before the database has a primary.
         ProvenRestores,
+        /// The hosts of a deleted database stay known if it is applied and deleted again without having served.
+        RepeatedDeletions,
         /// A copy of a volume leaves its host only after its replacement is up to date.
         ReplacedCopies,
         /// A volume without `size` grows for a restore or an import.

@@ -99,3 +99,15 @@ fn a_standby_starts_again_on_a_quarantined_node_but_not_on_a_drained_one() {
     story.0.place("db", 1, "n2");
     assert_eq!(story.0.refused(story.0.placed("db", 2, "n3")), "NODE_NOT_ELIGIBLE");
 }
+
+#[test]
+fn a_database_that_is_deleted_twice_returns_to_its_last_primary() {
+    let mut story = Story::whole(|_| ());
+    let deleted = || Body::WorkloadDeleted { name: "db".to_owned() };
+    story.0.ok(deleted());
+    (0..3).for_each(|index| story.0.report_ended("db", index));
+    story.0.apply(spec(|spec| spec.version = 16));
+    story.0.ok(deleted());
+    story.0.apply(WorkloadSpec { replicas: 1, ..spec(|_| ()) });
+    assert_eq!(story.database().nodes().collect::<Vec<_>>(), [id("n1")]);
+}

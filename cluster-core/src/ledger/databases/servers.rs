@@ -9,7 +9,7 @@ use crate::{
     database::Database,
     ids::{InstanceId, LeaseEpoch, NodeId},
     ledger::{
-        EventType, HeldInstance, Ledger, RejectionReason, Reply, Report, Workload,
+        EventType, Feature, HeldInstance, Ledger, RejectionReason, Reply, Report, Workload,
         apply::{Entry, Outcome, reject},
         instances::apply::ReportedInstance,
         workloads::index::Mark,
@@ -49,12 +49,19 @@ impl Ledger {
 
     /// Remembers where the copies of a deleted database are, so that it doesn't begin empty if it is applied again.
     pub(in crate::ledger) fn retire_copies(&mut self, name: &str) {
-        let Some(database) = Database::named(self, name).filter(|database| database.roles.system.is_some())
-        else {
-            return;
-        };
-        let primary = database.roles.primary.as_ref().map(|primary| primary.node);
+        let Some(database) = Database::named(self, name) else { return };
         let mut nodes: Vec<NodeId> = database.nodes().collect();
+        let primary = match (database.roles.system, database.roles.former_primary) {
+            (Some(_), _) => database.roles.primary.as_ref().map(|primary| primary.node),
+            // It hasn't served since it was last deleted, so its data is where it was then. A volume has its lineage.
+            (None, Some(former)) if self.has(Feature::RepeatedDeletions) && database.volume().is_none() => {
+                if !nodes.contains(&former) {
+                    nodes.push(former);
+                }
+                Some(former)
+            }
+            (None, _) => return,
+        };
         nodes.sort_by_key(|node| (Some(*node) != primary, Some(*node) != database.roles.confirming.node()));
         self.retired_copies.retain(|(of, _)| of != name);
         if self.retired_copies.len() >= RETIRED_MAX {
