@@ -257,6 +257,19 @@ fn a_restore_ends_with_its_server_or_its_repository() {
 }
 
 #[test]
+fn the_database_continues_if_the_restoring_host_is_lost_before_its_promotion() {
+    let mut story = restore_of_latest();
+    let (order, generation) =
+        (story.archive_orders("n3").restore.unwrap().order, story.database().generation());
+    story.amends("n3", |report| report.download = Some((order, Ok(()))));
+    story.says("n1", Some(generation), ServerState::SteppedDown { generation, stopped_at: Some(900) });
+    story.loses("n3");
+    story.holds("n2", Some(generation), 1_000);
+    story.decide_within(Duration::MAX);
+    assert!(matches!(story.duty("n2"), Duty::Lead(lead) if lead.restores.is_none()));
+}
+
+#[test]
 fn a_cancelled_restore_replaces_nothing_although_its_download_ends() {
     let mut story = restore_of_latest();
     let order = story.archive_orders("n3").restore.unwrap().order;

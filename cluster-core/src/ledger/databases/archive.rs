@@ -301,8 +301,7 @@ pub(super) fn ordered(
 /// Also for the restore of a snapshot. Returns the text of the event.
 pub(super) fn restore_cancelled(database: &Database<'_>, roles: &mut Roles) -> Result<Text, Rejection> {
     let name = database.name();
-    // The end of the download makes the primary step down, so one that doesn't was promoted with the restored data.
-    if roles.ready_restore().is_some() && roles.primary.as_ref().is_some_and(|primary| !primary.steps_down) {
+    if roles.has_promoted_restore() {
         return Err(reject(RejectionReason::NotWanted, databases::CANCELLED_TOO_LATE.with(&[&name])));
     }
     let restore = roles.restore.as_mut().filter(|restore| !matches!(restore.download, Some(Err(_))));

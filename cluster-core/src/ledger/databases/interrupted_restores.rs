@@ -53,9 +53,14 @@ impl Ledger {
         is_affected: impl Fn(&DatabaseRestore) -> bool,
         cause: &str,
     ) {
+        let Some(Database { roles, .. }) = Database::named(self, name) else { return };
+        let can_end = |restore: &DatabaseRestore| match restore.download {
+            None => true,
+            Some(Ok(())) => self.has(Feature::ProvenRestores) && !roles.has_promoted_restore(),
+            Some(Err(_)) => false,
+        };
         // `roles_mut` counts as a change of the workload, so it is called only for one that changes.
-        let restore = Database::named(self, name).and_then(|database| database.roles.restore.as_ref());
-        if restore.is_some_and(|restore| restore.download.is_none() && is_affected(restore))
+        if roles.restore.as_ref().is_some_and(|restore| can_end(restore) && is_affected(restore))
             && let Some(restore) = self.roles_mut(name).and_then(|roles| roles.restore.as_mut())
         {
             restore.download = Some(Err(cause.to_owned()));

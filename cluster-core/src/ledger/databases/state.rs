@@ -101,6 +101,12 @@ impl Roles {
         self.restore.as_ref().filter(|restore| restore.download == Some(Ok(())))
     }
 
+    /// The end of a download makes the primary step down, so one that doesn't was promoted with the restored data.
+    #[must_use]
+    pub fn has_promoted_restore(&self) -> bool {
+        self.ready_restore().is_some() && self.primary.as_ref().is_some_and(|primary| !primary.steps_down)
+    }
+
     /// The restore that is ready, or replays the last commits. The present data accepts no writes meanwhile.
     #[must_use]
     pub fn finishing_restore(&self) -> Option<&DatabaseRestore> {

@@ -94,7 +94,11 @@ impl Tail {
             LastCommits::Replayed => return Ok(()),
             _ => return Err(Fault::EndedEarly(reached.to_string())),
         };
-        let cause = if end.branch.is_some_and(|branch| branch != replayed) {
+        let is_on_other_branch = match end.branch {
+            Some(branch) => branch != replayed,
+            None => self.written_segments(route).any(|segment| segment.timeline > route.timeline),
+        };
+        let cause = if is_on_other_branch {
             "they are on a newer timeline than the one that was restored from the archive. If a primary runs, try again"
         } else if reached.0 < end.position || (end.needs_own_wal && !self.ends_at(route, reached)) {
             "neither the archive nor the restoring server has all of their WAL. If another server has it, move the data \
@@ -105,12 +109,17 @@ impl Tail {
         Err(Fault::LacksLastCommits(cause))
     }
 
+    /// This server's WAL from the route's timeline on.
+    fn written_segments(&self, route: &Route<'_>) -> impl DoubleEndedIterator<Item = Segment> + use<> {
+        let (layout, timeline, dir) = (route.archive.layout, route.timeline, wal::directory(&self.data));
+        let segments = layout.segments_in(&dir).unwrap_or_default().into_iter();
+        segments.filter(move |segment| segment.timeline >= timeline && !layout.is_spare(&dir, *segment))
+    }
+
     /// Whether this server's WAL has the last record that was replayed, and no later segment.
     fn ends_at(&self, route: &Route<'_>, reached: Lsn) -> bool {
-        let (layout, dir) = (route.archive.layout, wal::directory(&self.data));
-        let mut segments = layout.segments_in(&dir).unwrap_or_default().into_iter();
-        let last =
-            segments.rfind(|segment| segment.timeline >= route.timeline && !layout.is_spare(&dir, *segment));
+        let layout = route.archive.layout;
+        let last = self.written_segments(route).next_back();
         last.is_some_and(|last| {
             last.timeline == route.timeline
                 && (last.start..=last.start + layout.segment_bytes).contains(&reached.0)
