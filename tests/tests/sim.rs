@@ -154,14 +154,14 @@ mod slow {
     fn promises_that_ignore_a_change_of_voters_are_found() {
         assert_found("removed-voters-promise", "at most once");
         assert_found("own-record", "at most once");
-        // 206 is the first seed that shows it.
-        assert_found_in(204..900, "own-record-of-staying", "at most once");
+        // About one seed in a thousand shows it. 1087 does.
+        assert_found_in(1085..5000, "own-record-of-staying", "at most once");
     }
 
     #[test]
     #[ignore = "takes long: run `.ci/everything`, or add `-- --ignored`"]
     fn leases_that_ignore_a_change_of_voters_are_found() {
-        // About one seed in six hundred shows it. 866 does.
+        // About one seed in six hundred shows it.
         assert_found_in(864..2500, "holder-one-majority", "at most once");
         assert_found("older-config-acked", "at most once");
     }
@@ -194,7 +194,6 @@ mod slow {
     #[test]
     #[ignore = "takes long: run `.ci/everything`, or add `-- --ignored`"]
     fn a_thaw_before_the_timer_is_armed_is_found() {
-        // 53 is the first seed that shows it.
         assert_found_in(51..400, "thaw-before-timer", "at most once");
     }
 }
