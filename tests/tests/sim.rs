@@ -155,7 +155,7 @@ mod slow {
         assert_found("removed-voters-promise", "at most once");
         assert_found("own-record", "at most once");
         // About one seed in a thousand shows it. 1087 does.
-        assert_found_in(1085..5000, "own-record-of-staying", "at most once");
+        assert_found_in(1085..1781, "own-record-of-staying", "at most once");
     }
 
     #[test]

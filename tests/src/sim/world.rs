@@ -148,15 +148,10 @@ pub(super) struct World {
 pub fn run(seed: u64, options: &Options) -> Outcome {
     let mut world = World::new(seed, *options);
     let end = Instant::ZERO + world.options.trouble + world.options.calm;
-    world.run_until(Instant::ZERO + world.options.trouble + options.calm / 2);
-    let has_late_long_lease = world.awaits_long_lease();
     world.run_until(end);
     if world.violation.is_none() && world.awaits_long_lease() {
         // A long lease that was revoked late must still run out.
         world.run_until(end + LONG_LEASE + options.calm);
-    } else if has_late_long_lease && world.verdict().is_err() {
-        // The recovery of its instances has only just been able to begin.
-        world.run_until(end + options.calm / 2);
     }
     if world.violation.is_none() && (options.database || options.volume) && world.verdict().is_err() {
         // A stop that an agent has held during the faults may have arrived after the last start.
