@@ -5,7 +5,7 @@
 
 use super::{
     error::{Error, Result},
-    wal::{Layout, Lsn, Segment},
+    wal::{Fork, Layout, Segment},
 };
 use std::{fs, path::Path};
 
@@ -37,15 +37,9 @@ fn is_torn(layout: Layout, dir: &Path, segment: Segment) -> bool {
             .all(|number| is_written(parent, number) == Some(true))
 }
 
-struct Fork {
-    parent: u32,
-    position: u64,
-}
-
 fn fork_of(dir: &Path, timeline: u32) -> Option<Fork> {
     let history = fs::read_to_string(dir.join(format!("{timeline:08X}.history"))).ok()?;
-    let mut words = history.trim_end().lines().next_back()?.split_whitespace();
-    Some(Fork { parent: words.next()?.parse().ok()?, position: Lsn::parse(words.next()?)?.0 })
+    Fork::parse(history.trim_end().lines().next_back()?)
 }
 
 #[cfg(test)]

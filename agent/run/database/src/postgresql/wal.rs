@@ -41,6 +41,20 @@ impl<'de> Deserialize<'de> for Lsn {
     }
 }
 
+/// A line of a timeline's history: where an earlier timeline was left.
+#[derive(Clone, Copy, Debug)]
+pub struct Fork {
+    pub parent: u32,
+    pub position: u64,
+}
+
+impl Fork {
+    pub fn parse(line: &str) -> Option<Self> {
+        let mut words = line.split_whitespace();
+        Some(Self { parent: words.next()?.parse().ok()?, position: Lsn::parse(words.next()?)?.0 })
+    }
+}
+
 /// A file of the WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Segment {

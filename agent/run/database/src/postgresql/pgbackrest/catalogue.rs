@@ -3,7 +3,7 @@
 use super::{Fault, Repository, STANZA, program};
 use crate::postgresql::{
     error::{Error, Result},
-    wal::{Layout, Lsn, Segment, USUAL_SEGMENT_BYTES},
+    wal::{Fork, Layout, Lsn, Segment, USUAL_SEGMENT_BYTES},
     work::Runner,
 };
 use cluster_core::time::WallTime;
@@ -56,11 +56,8 @@ pub struct History {
 
 impl History {
     pub fn parse(text: &str, archived_at: WallTime) -> Self {
-        let entry = |line: &str| {
-            let mut words = line.split_whitespace();
-            Some((words.next()?.parse().ok()?, Lsn::parse(words.next()?)?.0))
-        };
-        let mut ancestors: Vec<(u32, u64)> = text.lines().filter_map(entry).collect();
+        let mut ancestors: Vec<(u32, u64)> =
+            text.lines().filter_map(Fork::parse).map(|fork| (fork.parent, fork.position)).collect();
         // A recovery that stops before its target timeline has begun still lists all forks on the way there. The new
         // timeline has nothing of them.
         let mut left_at = u64::MAX;
