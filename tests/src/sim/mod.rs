@@ -22,6 +22,7 @@ mod log;
 mod mistakes;
 mod net;
 mod outbox;
+mod outcome;
 mod raft;
 pub(crate) mod rng;
 mod runner;
@@ -32,7 +33,7 @@ mod volume;
 mod voters;
 mod world;
 
-pub use world::{Outcome, Stats, run};
+pub use outcome::{Outcome, Stats, run};
 
 use core::{str::FromStr, time::Duration};
 

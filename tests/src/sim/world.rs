@@ -1,10 +1,10 @@
-//! The world: true time, the hosts, and the event queue. Runs one simulation from its seed to its outcome.
+//! The world: true time, the hosts, and the event queue.
 //!
 //! Not here: faults (chaos.rs), traffic between hosts (streams.rs), the state machines of an agent (agent.rs), and what
-//! must hold (check/).
+//! must hold (check/, outcome.rs).
 
 use super::{
-    Options,
+    Options, Stats,
     agent::{Agent, Disk, Env, Input, Msg, Out},
     chaos::Later,
     check::{self, Acknowledged, AtMostOnce, Confirmed, Violation},
@@ -19,11 +19,11 @@ use super::{
     volume::{self, VolumeWorld},
 };
 use cluster_core::{
-    ids::{BootId, Generation, InstanceId, LogId, NodeId},
+    ids::{BootId, InstanceId, LogId, NodeId},
     instance::{Cause, Exit, Outcome as Ending},
     lease::Groups,
     lease::LONG_LEASE,
-    ledger::{Body, volume_name},
+    ledger::Body,
     time::Instant,
 };
 use core::time::Duration;
@@ -81,46 +81,6 @@ pub(super) struct Host {
     pub dials: BTreeSet<NodeId>,
 }
 
-/// Counts what happened in a run, to show whether a set of seeds covers the critical cases.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Stats {
-    pub events: u64,
-    pub starts: u64,
-    pub moves: u64,
-    pub revocations: u64,
-    pub elections: u64,
-    /// Changes of the voters that were completed.
-    pub voter_changes: u64,
-    pub agent_crashes: u64,
-    pub host_crashes: u64,
-    /// Voters that restarted while a revocation was in some log and not yet safe.
-    pub voters_restarted_in_revocation: u64,
-    /// Instances that started on a host with the page of another epoch.
-    pub starts_beside_old_pages: u64,
-    /// Frozen instances that went on.
-    pub thaws: u64,
-    /// Long leases that were revoked.
-    pub long_revocations: u64,
-    /// Database servers that began to accept writes.
-    pub promotions: u64,
-    pub confirmed_records: u64,
-    /// Data disks that vanished or returned.
-    pub disk_swaps: u64,
-    /// Of the volume.
-    pub mounts: u64,
-    pub flushes: u64,
-}
-
-/// The outcome of a run.
-#[derive(Clone, Debug)]
-pub struct Outcome {
-    pub seed: u64,
-    pub violation: Option<Violation>,
-    /// Equal for equal traces.
-    pub hash: u64,
-    pub stats: Stats,
-}
-
 pub(super) struct World {
     pub now: Instant,
     pub rng: Rng,
@@ -137,43 +97,15 @@ pub(super) struct World {
     next_event: u64,
     pub(super) streams: BTreeSet<(NodeId, NodeId)>,
     pub(super) at_most_once: AtMostOnce,
-    acknowledged: Acknowledged,
+    pub acknowledged: Acknowledged,
     confirmed: Confirmed,
     pub violation: Option<Violation>,
-    hash: u64,
-}
-
-/// Runs one simulation.
-#[must_use]
-pub fn run(seed: u64, options: &Options) -> Outcome {
-    let mut world = World::new(seed, *options);
-    let end = Instant::ZERO + world.options.trouble + world.options.calm;
-    world.run_until(end);
-    if world.violation.is_none() && world.awaits_long_lease() {
-        // A long lease that was revoked late must still run out.
-        world.run_until(end + LONG_LEASE + options.calm);
-    }
-    if world.violation.is_none() && (options.database || options.volume) && world.verdict().is_err() {
-        // A stop that an agent has held during the faults may have arrived after the last start.
-        world.heal();
-        world.run_until(world.now + options.calm);
-    }
-    if world.violation.is_none()
-        && let Some(node) = world.host_with_hidden_commits()
-    {
-        // Waiting is right here. The fault ends when an operator mounts the right disk.
-        world.reboot_with_other_disk(node);
-        world.run_until(world.now + options.calm);
-    }
-    if world.violation.is_none() {
-        world.violation = world.verdict().err();
-    }
-    world.stats.starts = world.at_most_once.starts;
-    Outcome { seed, violation: world.violation, hash: world.hash, stats: world.stats }
+    pub hash: u64,
+    pub long_lease_expired_at: Option<Instant>,
 }
 
 impl World {
-    fn new(seed: u64, mut options: Options) -> Self {
+    pub fn new(seed: u64, mut options: Options) -> Self {
         let mut rng = Rng::new(seed);
         let has_long_outage = seed.is_multiple_of(LONG_OUTAGE_EVERY);
         if has_long_outage {
@@ -208,6 +140,7 @@ impl World {
             acknowledged: Acknowledged::new(beginning),
             confirmed: Confirmed::default(),
             violation: None,
+            long_lease_expired_at: None,
             hash: 0xcbf2_9ce4_8422_2325,
             rng: Rng::new(seed ^ 0x5eed),
         };
@@ -248,7 +181,7 @@ impl World {
         world
     }
 
-    fn run_until(&mut self, end: Instant) {
+    pub fn run_until(&mut self, end: Instant) {
         while self.violation.is_none()
             && let Some(Reverse((at, id))) = self.queue.peek().copied().filter(|Reverse((at, _))| *at <= end)
         {
@@ -258,13 +191,6 @@ impl World {
             self.record_event(&event);
             self.handle(*event);
         }
-    }
-
-    fn awaits_long_lease(&self) -> bool {
-        let ledgers = self.hosts.values().filter_map(|host| Some(&host.agent.as_ref()?.ledger));
-        ledgers
-            .flat_map(|ledger| &ledger.revocations)
-            .any(|(epoch, r)| epoch.is_long() && r.safe_at.is_none())
     }
 
     pub fn after(&mut self, delay: Duration, event: Event) {
@@ -470,6 +396,9 @@ impl World {
                     self.stats.revocations += command.body.revokes().len() as u64;
                     self.stats.long_revocations +=
                         u64::from(matches!(command.body, Body::LongLeaseRevoked { .. }));
+                    if matches!(command.body, Body::EpochSafe { epoch, .. } if epoch.is_long()) {
+                        self.long_lease_expired_at = Some(self.now);
+                    }
                     self.stats.moves += u64::from(matches!(command.body, Body::Placed { .. }));
                     self.trace(|| format!("n{} commits {} {:?}", id.0, at.index, command.body));
                 }
@@ -480,43 +409,6 @@ impl World {
             }
         }
         self.fail(checked);
-    }
-
-    /// Checks the final state, after some time without faults.
-    fn verdict(&self) -> Result<(), Violation> {
-        let leader = self.hosts.values().filter_map(|h| h.agent.as_ref()).find(|a| a.raft.leads());
-        let Some(leader) = leader else {
-            return Err(Violation { promise: "it ends", what: "there is no leader".to_owned() });
-        };
-        let runs = |node: NodeId, name: &str, index: u32, generation: Generation| {
-            let mut guards = self.hosts[&node].guards.values().filter(|g| g.running && !g.is_frozen);
-            guards.any(|g| g.key == (name.to_owned(), index) && g.placement.generation == generation)
-        };
-        if self.options.database {
-            check::database_recovers(
-                &leader.ledger,
-                crate::database::NAME,
-                self.now.since(self.database.confirmed_at),
-            )?;
-        }
-        if self.options.volume {
-            check::database_recovers(
-                &leader.ledger,
-                &volume_name(volume::SERVICE),
-                self.now.since(self.volume.flushed_at),
-            )?;
-        }
-        check::it_ends(&leader.ledger, runs)?;
-        let running = self.hosts.values().flat_map(|host| host.guards.values()).count();
-        check::nothing_is_left(&leader.ledger, running)?;
-        check::has_wanted_voters(&leader.ledger, &leader.raft.voters().groups)?;
-        for host in self.hosts.values() {
-            let Some(agent) = &host.agent else { continue };
-            let has =
-                |at: LogId| at.index <= agent.ledger.applied.index && agent.raft.log.id_at(at.index) == at;
-            self.acknowledged.at_the_end(host.id, has)?;
-        }
-        Ok(())
     }
 }
 

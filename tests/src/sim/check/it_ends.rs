@@ -4,16 +4,18 @@ use super::Violation;
 use cluster_core::{
     ids::{Generation, NodeId},
     lease::Groups,
-    ledger::{Ledger, NodeState, Scheduling},
+    ledger::{Ledger, NodeState, Scheduling, Subject},
     voters,
 };
 
+/// `observed`: instances that must run, but whose failure may still be open.
 /// `runs`: whether this generation runs on this node, seen from outside.
 ///
 /// # Errors
 /// A failure is still open, or an instance doesn't run.
 pub fn it_ends(
     ledger: &Ledger,
+    observed: &[Subject],
     runs: impl Fn(NodeId, &str, u32, Generation) -> bool,
 ) -> Result<(), Violation> {
     let fail = |what: String| Err(Violation { promise: "it ends", what });
@@ -22,7 +24,9 @@ pub fn it_ends(
             return fail(format!("n{} is {:?}", id.0, node.state));
         }
     }
-    if let Some((id, failure)) = ledger.open_failures().next() {
+    if let Some((id, failure)) =
+        ledger.open_failures().find(|(_, failure)| !observed.contains(&failure.subject))
+    {
         return fail(format!("failure {id} of {} is {:?}", failure.name, failure.state));
     }
     for (name, workload) in &ledger.workloads {
