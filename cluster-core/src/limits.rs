@@ -91,6 +91,8 @@ pub const RELATIONS_MAX: usize = 32;
 
 /// The workloads that one host reports as unable to start. Further ones are tried there.
 pub const OBSTACLES_MAX: usize = 256;
+/// What one host reports about workloads besides that. The most serious observations are kept.
+pub const OBSERVATIONS_MAX: usize = 64;
 /// The outdated parts that one host reports, the files that it names for each, and the length of a file's name.
 pub const OUTDATED_MAX: usize = 512;
 pub const OUTDATED_FILES_MAX: usize = 4;

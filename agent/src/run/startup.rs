@@ -224,6 +224,7 @@ impl Startup {
             timing,
         ));
         let local = LocalNode {
+            observations: Default::default(),
             identity: self.identity.clone(),
             timing,
             exe: self.exe.clone(),

@@ -70,7 +70,10 @@ pub fn bodies(version: u64, generation: Generation) -> Vec<Body> {
             starting: false,
             passed_ms_ago: None,
         }),
-        Body::HostExamined { node, found: Examination { obstacles, downloads: ["0".repeat(64)].into() } },
+        Body::HostExamined {
+            node,
+            found: Examination { obstacles, downloads: ["0".repeat(64)].into(), ..Examination::default() },
+        },
         Body::SecretChanged(SecretChange::KeyAdded { id: key, holder: NodeId(1) }),
         Body::SecretChanged(SecretChange::KeysHeld { node, ids: [key].into() }),
         Body::SecretChanged(SecretChange::KeysExported { ids: [key].into() }),

@@ -154,6 +154,8 @@ features! {
     level 5 {
         /// The ledger records which copies of a volume are damaged.
         DamagedCopies,
+        /// Hosts report differences from the running host, unreplicated writes and changed files.
+        HostObservations,
         /// An order to restore a snapshot lasts until an instance has started with that snapshot.
         LastingRestores,
         /// Hosts report their images and directories, and the first start of a volume is decided from these reports.

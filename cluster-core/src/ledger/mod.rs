@@ -88,7 +88,7 @@ pub use leases::evidence::DeathEvidence;
 pub use maintenance::{MaintenanceMode, MaintenancePeriod};
 pub use nodes::{
     agent_process::{AgentProcess, AgentRestart},
-    examination::{Examination, Obstacle},
+    examination::{Concern, Examination, HostObservation, Obstacle},
     outdated::{Outdated, OutdatedPart},
 };
 pub use proposer::AllowedProposer;

@@ -22,6 +22,7 @@ impl Body {
             }
 
             // Fields that are newer than their entry and change what it does, with the highest level first.
+            Self::HostExamined { found, .. } if !found.observations.is_empty() => 5,
             Self::Evicted { stays: true, .. } | Self::Recovered { lost_minority: true, .. } => 3,
             Self::AlertRaised { summary, description, .. } if summary.has_ids() || description.has_ids() => 3,
             Self::AlertEnded { summary, .. } if summary.has_ids() => 3,

@@ -455,6 +455,27 @@ pub struct Workload {
     /// Includes the servers of its volume. An instance is listed twice if its wrapper is outdated, too.
     #[prost(message, repeated, tag = "25")]
     pub outdated: ::prost::alloc::vec::Vec<OutdatedInstance>,
+    #[prost(message, optional, tag = "26")]
+    pub protection: ::core::option::Option<Protection>,
+}
+/// What would happen to a workload if one of its hosts were lost now.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Protection {
+    #[prost(enumeration = "ProtectionState", tag = "1")]
+    pub state: i32,
+    /// The names of the nodes that could take over, at most 8.
+    #[prost(string, repeated, tag = "2")]
+    pub successors: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Why the state isn't `protected`.
+    #[prost(string, repeated, tag = "3")]
+    pub reasons: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "4")]
+    pub reasons_facts: ::prost::alloc::vec::Vec<Fact>,
+    /// What hosts have noticed without a change of the state, such as a configuration file that differs.
+    #[prost(string, repeated, tag = "5")]
+    pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "6")]
+    pub notes_facts: ::prost::alloc::vec::Vec<Fact>,
 }
 /// An instance of a service that still runs programs or libraries that an upgrade has replaced.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2051,6 +2072,45 @@ impl CheckState {
             "CHECK_STATE_PASSING" => Some(Self::Passing),
             "CHECK_STATE_FAILING" => Some(Self::Failing),
             "CHECK_STATE_STARTING" => Some(Self::Starting),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ProtectionState {
+    Unspecified = 0,
+    /// Another host would take over, with all data.
+    Protected = 1,
+    /// The workload is meant to survive the loss of its host, but wouldn't.
+    AtRisk = 2,
+    /// An operator has suspended failovers for planned work.
+    Suspended = 3,
+    /// By choice: one host, a pinned or stopped workload, a job, or backups alone.
+    None = 4,
+}
+impl ProtectionState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "PROTECTION_STATE_UNSPECIFIED",
+            Self::Protected => "PROTECTION_STATE_PROTECTED",
+            Self::AtRisk => "PROTECTION_STATE_AT_RISK",
+            Self::Suspended => "PROTECTION_STATE_SUSPENDED",
+            Self::None => "PROTECTION_STATE_NONE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "PROTECTION_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "PROTECTION_STATE_PROTECTED" => Some(Self::Protected),
+            "PROTECTION_STATE_AT_RISK" => Some(Self::AtRisk),
+            "PROTECTION_STATE_SUSPENDED" => Some(Self::Suspended),
+            "PROTECTION_STATE_NONE" => Some(Self::None),
             _ => None,
         }
     }

@@ -8,6 +8,7 @@ pub mod directory;
 pub mod host_file;
 pub mod membership;
 pub mod node_file;
+pub mod observations;
 pub mod own_address;
 pub mod profile_file;
 pub mod propose;
@@ -78,6 +79,7 @@ pub struct LocalNode {
     pub peers: Arc<Peers>,
     /// The same for what clients ask, so that it doesn't share connections with heartbeats.
     pub client_peers: Arc<Peers>,
+    pub observations: observations::Observations,
 }
 
 impl LocalNode {

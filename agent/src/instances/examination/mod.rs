@@ -105,6 +105,7 @@ impl Examiner {
     pub async fn run(mut self) {
         let local = self.local.clone();
         let mut applied = local.applied.clone();
+        let mut observations = local.observations.subscribe();
         let mut rotated_at = Instant::now();
         // What the ledger has accepted, until this node's copy shows it.
         let mut reported = None;
@@ -112,6 +113,7 @@ impl Examiner {
             let mut is_reported = true;
             if local.read(|ledger| self.follow(ledger)).is_some() {
                 self.examine().await;
+                local.read(|ledger| self.collect_observations(ledger));
                 is_reported = self.report(&mut reported).await;
             }
             let pause =
@@ -119,6 +121,7 @@ impl Examiner {
             tokio::select! {
                 changed = applied.changed() => if changed.is_err() { return },
                 Ok(()) = self.secrets.changed() => self.due.extend(self.found.obstacles.keys().cloned()),
+                Ok(()) = observations.changed() => {}
                 Some(sum) = self.downloads.next_finished() => {
                     let users = self.known.iter().filter(|(_, known)| known.downloads.contains(&sum));
                     self.due.extend(users.map(|(name, _)| name.clone()));
@@ -277,6 +280,15 @@ impl Examiner {
             .provide_unit()
             .await
             .err()
+    }
+
+    fn collect_observations(&mut self, ledger: &Ledger) {
+        let examination =
+            ledger.nodes.get(&self.local.identity.node).and_then(|node| node.examination.as_ref());
+        if let Some(reported) = examination.filter(|_| ledger.has(Feature::HostObservations)) {
+            self.found.observations =
+                self.local.observations.report(&reported.observations, |name| self.known.contains_key(name));
+        }
     }
 
     /// Returns whether the ledger has the findings.

@@ -2,8 +2,8 @@
 
 use crate::{
     ids::NodeId,
-    ledger::{Ledger, Reply, apply::Outcome, validate::ensure},
-    limits::OBSTACLES_MAX,
+    ledger::{Ledger, Node, Reply, apply::Outcome, validate::ensure},
+    limits::{OBSERVATIONS_MAX, OBSTACLES_MAX},
     text::Text,
 };
 use serde::{Deserialize, Serialize};
@@ -16,6 +16,37 @@ pub struct Examination {
     pub obstacles: BTreeMap<String, Obstacle>,
     /// The checksums of the files that it has downloaded.
     pub downloads: BTreeSet<String>,
+    /// By workload. Only with `Feature::HostObservations`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub observations: BTreeMap<String, Vec<HostObservation>>,
+}
+
+/// Something that a host has noticed about a workload, and that doesn't prevent its start.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostObservation {
+    pub concern: Concern,
+    /// A clause without the name of this host, so that hosts with the same observation can be named together.
+    pub text: Text,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Concern {
+    /// The service writes data here that wouldn't move with it.
+    UnreplicatedWrites,
+    /// This host has an older package of the service than the host that runs it.
+    Downgrade,
+    /// A package, the unit or a configuration file differs from that of the host that runs the service.
+    Difference,
+    /// A file that Holdfast has installed was changed on this host.
+    ChangedFile,
+}
+
+impl Node {
+    #[must_use]
+    pub fn observations(&self, workload: &str) -> &[HostObservation] {
+        let found = self.examination.as_ref().and_then(|found| found.observations.get(workload));
+        found.map_or(&[], Vec::as_slice)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +64,10 @@ impl Ledger {
         ensure(found.obstacles.len() <= OBSTACLES_MAX, || {
             format!("a host reports at most {OBSTACLES_MAX} workloads")
         })?;
+        ensure(
+            found.observations.values().map(|all| all.len().max(1)).sum::<usize>() <= OBSERVATIONS_MAX,
+            || format!("a host reports at most {OBSERVATIONS_MAX} observations"),
+        )?;
         if let Some(node) = self.nodes.get_mut(&node) {
             node.examination = Some(found.clone());
         }

@@ -134,6 +134,7 @@ impl SharedLedger {
         let raft = ImmediateRaft { leads: live.is_leader, ledger, applied, fault };
         let (sender, live) = watch::channel(Arc::new(live));
         let node = LocalNode {
+            observations: Default::default(),
             identity,
             timing: LAN,
             exe: "/bin/false".into(),
