@@ -30,6 +30,7 @@ pub mod membership;
 pub mod metrics;
 pub mod nearest;
 pub mod needed_nodes;
+pub mod protection;
 pub mod recovery;
 pub mod shutdown_turn;
 pub mod signers;

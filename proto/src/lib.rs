@@ -23,6 +23,8 @@ pub const DESCRIPTORS: &[u8] = include_bytes!("generated/descriptors.bin");
 
 /// Metadata key in an answer that may be old: the name of the agent, which answered with what it knows by itself.
 pub const STALE_METADATA: &str = "holdfast-stale";
+/// Metadata key in the answer to a change that has lowered the protection of workloads. Each value is a sentence in UTF-8.
+pub const WARNING_METADATA: &str = "holdfast-warning-bin";
 
 /// A time in milliseconds since 1970, as a message has it.
 #[must_use]

@@ -16,6 +16,7 @@ mod living_nodes;
 mod lost_nodes;
 mod outage;
 mod quorum;
+mod risks;
 mod stops;
 mod troubles;
 mod unplaceable;
@@ -34,6 +35,8 @@ use crate::{
     time::{Instant, WallTime},
 };
 use core::time::Duration;
+use risks::Risks;
+pub use risks::WORKLOAD_AT_RISK;
 use std::collections::{BTreeMap, BTreeSet};
 use unplaceable::Unplaceable;
 
@@ -64,7 +67,7 @@ pub const QUARANTINED_FOR: Duration = Duration::from_mins(1);
 pub const SLOW_STOP: &str = "SlowStop";
 
 /// The alerts of these rules. Other alerts in the ledger aren't changed.
-pub const BUILT_IN: [&str; 40] = [
+pub const BUILT_IN: [&str; 41] = [
     "NodeDead",
     "LeaseLost",
     "AgentDown",
@@ -77,6 +80,7 @@ pub const BUILT_IN: [&str; 40] = [
     "JobFailed",
     "JobOverdue",
     "Unplaceable",
+    WORKLOAD_AT_RISK,
     "UpdateRolledBack",
     "AddressTrouble",
     "BackupOverdue",
@@ -115,6 +119,7 @@ pub struct Rules {
     voters: Vec<BTreeSet<NodeId>>,
     channels: Channels,
     unplaceable: Unplaceable,
+    risks: Risks,
     /// Some condition holds that becomes an alert if it lasts.
     waits: bool,
 }
@@ -168,6 +173,7 @@ impl Rules {
     ) -> Vec<(String, Body)> {
         let ledger = view.ledger;
         self.unplaceable.update(view);
+        self.risks.update(now, view, &self.voters, firing);
         let mut evaluation = Evaluation {
             now,
             view,
@@ -193,6 +199,7 @@ impl Rules {
         evaluation.overdue_runs();
         evaluation.addresses();
         evaluation.databases();
+        evaluation.risks(&self.risks);
         evaluation.backups();
         evaluation.ledger_backup();
         evaluation.data();

@@ -92,7 +92,7 @@ impl Database<'_> {
         self.server(node).and_then(|server| server.report()).is_some_and(|report| report.is_stalled)
     }
 
-    pub(super) fn is_impaired(&self, node: NodeId) -> bool {
+    pub(crate) fn is_impaired(&self, node: NodeId) -> bool {
         self.server(node).and_then(|server| server.report()).is_some_and(|report| report.is_impaired)
             || self
                 .volume()

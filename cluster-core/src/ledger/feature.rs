@@ -169,6 +169,8 @@ features! {
         ReplacedCopies,
         /// A volume without `size` grows for a restore or an import.
         RequestedGrowth,
+        /// A workload that stays at risk has an alert.
+        RiskAlerts,
         /// The standby of a database or a volume starts again on its node while that is quarantined.
         StandbysInQuarantine,
     }

@@ -129,7 +129,7 @@ impl NodeLoads {
     }
 
     /// Whether another instance on the node has the same data directory, or one inside or around it.
-    pub(super) fn is_path_taken(&self, workload: &Workload, index: u32, node: NodeId) -> bool {
+    pub(crate) fn is_path_taken(&self, workload: &Workload, index: u32, node: NodeId) -> bool {
         let (Some(data), Some(paths)) = (workload.spec.storage.snapshots(), self.paths.get(&node)) else {
             return false;
         };
@@ -231,7 +231,7 @@ impl NodeLoads {
         }
     }
 
-    pub(super) fn load(&self, node: NodeId) -> u32 {
+    pub(crate) fn load(&self, node: NodeId) -> u32 {
         self.load.get(&node).copied().unwrap_or(0)
     }
 
@@ -248,7 +248,7 @@ impl NodeLoads {
 
     /// The CPU, in thousandths, and the bytes of memory that aren't promised to an instance. A node that doesn't say
     /// what it has counts as unlimited.
-    pub(super) fn free(&self, id: NodeId, node: &Node) -> (u64, u64) {
+    pub(crate) fn free(&self, id: NodeId, node: &Node) -> (u64, u64) {
         let (cpu, memory) = self.promised.get(&id).copied().unwrap_or_default();
         let free = |has: u64, promised: u64| if has == 0 { u64::MAX } else { has.saturating_sub(promised) };
         (free(node.profile.cpu_millis.into(), cpu), free(node.profile.memory_bytes, memory))
@@ -262,17 +262,28 @@ impl NodeLoads {
         id: NodeId,
         node: &Node,
     ) -> Option<Reason> {
+        let is_elsewhere = |partner| relations::host_of(ledger, partner) != Some(id);
+        match self.why_unfit_alone(ledger, workload, id, node) {
+            lasting @ Some(Reason::Unable | Reason::Require) => lasting,
+            _ if relations::partner(ledger, workload).is_some_and(is_elsewhere) => Some(Reason::With),
+            other => other,
+        }
+    }
+
+    /// The same, without regard to `placement.with`.
+    pub(crate) fn why_unfit_alone(
+        &self,
+        ledger: &Ledger,
+        workload: &Workload,
+        id: NodeId,
+        node: &Node,
+    ) -> Option<Reason> {
         let spec = &workload.spec;
         if needs(spec).iter().any(|need| node.profile.lacks.contains_key(need)) {
             return Some(Reason::Unable);
         }
         if !self.fulfils(&spec.placement.require, id, node) {
             return Some(Reason::Require);
-        }
-        if relations::partner(ledger, workload)
-            .is_some_and(|partner| relations::host_of(ledger, partner) != Some(id))
-        {
-            return Some(Reason::With);
         }
         if self.rival_on(spec, id).is_some() {
             return Some(Reason::Apart);
@@ -303,7 +314,7 @@ impl NodeLoads {
         })
     }
 
-    pub(super) fn fulfils(&self, require: &str, id: NodeId, node: &Node) -> bool {
+    pub(crate) fn fulfils(&self, require: &str, id: NodeId, node: &Node) -> bool {
         if require.is_empty() {
             return true;
         }

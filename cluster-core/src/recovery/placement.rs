@@ -297,7 +297,7 @@ pub fn explain(view: &RecoveryView<'_>, workload: &str, index: u32) -> Vec<(Node
     explained.collect()
 }
 
-fn describe(
+pub(crate) fn describe(
     ledger: &Ledger,
     workload: &Workload,
     loads: &NodeLoads,

@@ -2,11 +2,15 @@
 
 use super::{impact::Impact, seconds};
 use crate::{
-    alerting::{common_alerts, rules::SLOW_STOP, serving::serving_instances},
+    alerting::{
+        common_alerts,
+        rules::{SLOW_STOP, WORKLOAD_AT_RISK},
+        serving::serving_instances,
+    },
     ledger::{Alert, CHANNEL_FAILING, Cause, Failure, Ledger, NodeState, Subject},
     text::{
         Template, Text,
-        catalogue::{alerts, checks, databases, ends, volumes},
+        catalogue::{alerts, checks, databases, ends, protection, volumes},
     },
 };
 
@@ -90,6 +94,7 @@ fn resolution(ledger: &Ledger, alert: &Alert) -> Text {
             volumes::RESOLVED.with(&[&label("workload")])
         }
         "ArchiveFailing" | "RestoreTestFailed" => databases::BACKUP_WORKS.with(&[&label("workload")]),
+        WORKLOAD_AT_RISK => protection::RESOLVED.with(&[&label("workload")]),
         "BackupOverdue" => ends::NEW_SNAPSHOT.with(&[&label("workload")]),
         "LedgerBackupOverdue" => ends::NEW_LEDGER_BACKUP.text(),
         "DataLeft" => ends::DATA_BACK.with(&[&label("workload")]),

@@ -4,7 +4,7 @@
 use super::{first_names, impact::service_state};
 use crate::{
     alerting::{
-        rules::SLOW_STOP,
+        rules::{SLOW_STOP, WORKLOAD_AT_RISK},
         serving::{serving_instances, why_writes_fail},
     },
     database::{Database, volume::Volume},
@@ -29,7 +29,7 @@ pub(in crate::alerting) fn add_to_summary(ledger: &Ledger, body: &mut Body) {
         }
         "Unplaceable" | SLOW_STOP | "BackupOverdue" | "NoStandby" | "StandbyBehind" | "DatabaseLogKept"
         | "DatabaseTrouble" | "ArchiveFailing" | "RestoreTestFailed" | "VolumeDown" | "VolumeUnprotected"
-        | "VolumeDegraded" | "VolumeFilling" => {
+        | "VolumeDegraded" | "VolumeFilling" | WORKLOAD_AT_RISK => {
             labels.get("workload").and_then(|name| of_workload(ledger, name))
         }
         _ => None,

@@ -111,3 +111,22 @@ fn a_database_that_is_deleted_twice_returns_to_its_last_primary() {
     story.0.apply(WorkloadSpec { replicas: 1, ..spec(|_| ()) });
     assert_eq!(story.database().nodes().collect::<Vec<_>>(), [id("n1")]);
 }
+
+#[test]
+fn a_database_is_protected_only_while_a_standby_confirms() {
+    use crate::protection::{State, Survey};
+    let assess =
+        |story: &Story| Survey::new(&story.0.ledger, [].into()).protection(story.database().workload);
+    let mut story = Story::whole(|_| ());
+    assert_eq!(
+        (assess(&story).state, assess(&story).successors),
+        (State::Protected, vec![id("n2"), id("n3")])
+    );
+    story.loses("n2");
+    assert_eq!(assess(&story).state, State::AtRisk, "n3 may lack commits");
+
+    let mut strict = Story::whole(|spec| spec.strict = true);
+    strict.loses("n3");
+    assert_eq!(assess(&strict).state, State::AtRisk, "nobody would confirm for n2");
+    assert_eq!(assess(&Story::whole(|spec| spec.lose = Lose::Seconds)).state, State::None);
+}

@@ -95,8 +95,7 @@ impl DiagnosticsService for Diagnostics {
     ) -> Result<Response<v1::SimulateResponse>, Status> {
         let respond = self.0.catch_up(&Call::of(&request, &self.0.backend)).await;
         let forecast = self.predict(self.steps(&request.into_inner().faults)?).await?;
-        let backend = &self.0.backend;
-        let answer = backend.read(|ledger| forecasts::forecast(&forecast, ledger, &backend.identity.name));
+        let answer = self.0.with_view(|view| forecasts::forecast(&forecast, view));
         Ok(respond(answer))
     }
 

@@ -82,3 +82,19 @@ async fn a_plan_of_alerting_names_the_parts_and_changes_nothing() {
     let again = alerts.apply_alerting(file("a")).await.unwrap().into_inner();
     assert_eq!((again.action(), again.changes.len()), (Unchanged, 0));
 }
+
+#[tokio::test]
+async fn only_the_drain_of_the_last_successor_warns() {
+    let mut nodes = ClusterServiceClient::new(leader().await);
+    for (node, warns) in [("n1", false), ("n3", true), ("n3", false)] {
+        let answer =
+            nodes.drain_node(v1::DrainNodeRequest { node: node.into(), ..Default::default() }).await.unwrap();
+        let warning =
+            answer.metadata().get_bin(holdfast_proto::WARNING_METADATA).map(|text| text.to_bytes().unwrap());
+        assert_eq!(
+            warning.is_some_and(|text| text.starts_with(b"counter wouldn't fail over")),
+            warns,
+            "{node}"
+        );
+    }
+}

@@ -3,6 +3,7 @@
 use super::{
     call::{Call, MAX_HOPS},
     change::{self, ChangeRequest},
+    warnings,
 };
 use crate::{backend::Backend, errors, view::ApiView};
 use cluster_core::{
@@ -64,11 +65,19 @@ impl Api {
         let mut call = Call::of(&request, &self.backend);
         let mut message = request.into_inner();
         change::identify(&mut call, &mut message)?;
-        let handle = |call: Call, message: Q| async move {
+        let mut baseline = None;
+        let before = &mut baseline;
+        let handle = move |call: Call, message: Q| async move {
             self.wait_for_founders(&call).await;
+            *before = self.protections();
             handle(call, message).await
         };
-        self.wait_and_route(call, message, forward, handle, errors::is_without_leader).await
+        let mut response =
+            self.wait_and_route(call, message, forward, handle, errors::is_without_leader).await?;
+        if let Some(before) = baseline {
+            warnings::copy(&self.warnings_since(&before), response.metadata_mut());
+        }
+        Ok(response)
     }
 
     /// As [`Api::change`], for what only the leader can do, and what may be done twice.
@@ -157,7 +166,10 @@ impl Api {
                     let applied = response.metadata().get(APPLIED_METADATA);
                     let applied = applied.and_then(|index| index.to_str().ok()?.parse().ok());
                     self.backend.answers.note_shown(applied.unwrap_or_default());
-                    return Ok(Response::new(response.into_inner()));
+                    let (metadata, message, _) = response.into_parts();
+                    let mut response = Response::new(message);
+                    warnings::copy(&metadata, response.metadata_mut());
+                    return Ok(response);
                 }
                 Ok(Err(status)) if is_from_leader(&status) => forwarded_error(&status),
                 Ok(Err(status)) if is_refused(status.code()) => {

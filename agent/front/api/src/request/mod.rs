@@ -9,3 +9,4 @@ mod founding;
 pub(super) mod leader;
 pub(super) mod page;
 pub(super) mod read;
+mod warnings;

@@ -18,6 +18,10 @@ pub fn shrink_to_fit(status: &mut v1::GetStatusResponse) {
         workload.spec = None;
         workload.checks.clear();
         workload.dns_name = None;
+        if let Some(protection) = &mut workload.protection {
+            protection.reasons_facts.clear();
+            protection.notes_facts.clear();
+        }
         workload.dns_answers.clear();
         workload.instances.iter_mut().for_each(|instance| instance.detail_fact = None);
         before - workload.encoded_len()

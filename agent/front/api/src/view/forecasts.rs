@@ -1,5 +1,6 @@
 //! Converts a forecast of `recovery::what_if` to the message of the API.
 
+use super::ApiView;
 use cluster_core::{
     ids::NodeId,
     ledger::Ledger,
@@ -7,13 +8,18 @@ use cluster_core::{
     text::{Text, ToText, catalogue::status},
     time::span,
 };
+use holdfast_language::facts;
 use holdfast_proto::v1;
+use std::collections::BTreeSet;
 
 /// Nodes whose reason is named for each instance that finds none.
 const NODES_EXPLAINED: usize = 10;
 
 #[must_use]
-pub fn forecast(forecast: &Forecast, ledger: &Ledger, observed_by: &str) -> v1::SimulateResponse {
+pub fn forecast(forecast: &Forecast, view: &ApiView<'_>) -> v1::SimulateResponse {
+    let ledger = view.ledger;
+    let interrupted: BTreeSet<&String> = forecast.interruptions.iter().map(|one| &one.workload).collect();
+    let warnings = view.protection_warnings(interrupted.into_iter());
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     let interruptions =
         forecast.interruptions.iter().map(|one| interruption(forecast, one, ledger)).collect();
@@ -26,8 +32,8 @@ pub fn forecast(forecast: &Forecast, ledger: &Ledger, observed_by: &str) -> v1::
         detection_ms: forecast.detection.ms,
         detection_observed: forecast.detection.observed,
         lease_ms: forecast.lease_ms,
-        observed_by: observed_by.to_owned(),
-        notes: notes(forecast, ledger),
+        observed_by: view.me.name.clone(),
+        notes: [notes(forecast, ledger), facts::sentences(&warnings)].concat(),
     }
 }
 

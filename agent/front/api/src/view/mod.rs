@@ -17,6 +17,7 @@ mod jobs;
 mod limitations;
 mod nodes;
 mod outdated;
+mod protection;
 mod recordings;
 mod services;
 mod status;
@@ -31,6 +32,7 @@ mod workloads;
 
 pub use data::backup;
 pub use events::{audit, event};
+pub use protection::survey;
 pub use workloads::spec;
 
 use cluster_core::{

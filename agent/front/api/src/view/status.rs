@@ -4,7 +4,7 @@
 //! - Degraded: a node is dead, suspect, sick or quarantined, an agent or a voter is down, an instance is missing, a
 //!   failure is open, a stop takes long, a workload has been starting for long without a running instance, the owner of
 //!   an address can't use it, a user's critical rule fires, notifications can't be delivered, or the cluster can't
-//!   survive a loss until new hosts vote.
+//!   survive a loss until new hosts vote. Also a workload that is at risk.
 //! - Healthy: everything else, including what an operator has planned, such as drained nodes, and stopped or starting
 //!   workloads.
 
@@ -14,6 +14,7 @@ use cluster_core::{
     ids::NodeId,
     lease::is_enough,
     ledger::{Subject, Workload},
+    protection::Protections,
     text::{
         Text, ToText,
         catalogue::{general, status},
@@ -57,6 +58,10 @@ impl Verdict {
         }
     }
 
+    pub fn is_healthy(&self) -> bool {
+        self.health == v1::Health::Healthy
+    }
+
     fn finish(mut self) -> Self {
         if self.reasons.len() > REASONS {
             let more = self.reasons.len() - (REASONS - 1);
@@ -82,9 +87,10 @@ impl ApiView<'_> {
         self.status_with(self.workload_states(), consistent)
     }
 
-    fn status_with(&self, workloads: Vec<v1::Workload>, consistent: bool) -> v1::GetStatusResponse {
+    fn status_with(&self, mut workloads: Vec<v1::Workload>, consistent: bool) -> v1::GetStatusResponse {
         let nodes = self.nodes();
-        let verdict = self.verdict(&nodes, &workloads, consistent);
+        let protections = self.add_protection(&mut workloads);
+        let verdict = self.verdict(&nodes, &workloads, &protections, consistent);
         let cluster = self.ledger.cluster.as_ref();
         let cluster_id = cluster.map(|c| c.id).or(self.live.cluster);
         v1::GetStatusResponse {
@@ -114,7 +120,13 @@ impl ApiView<'_> {
         }
     }
 
-    fn verdict(&self, nodes: &[v1::Node], workloads: &[v1::Workload], consistent: bool) -> Verdict {
+    fn verdict(
+        &self,
+        nodes: &[v1::Node],
+        workloads: &[v1::Workload],
+        protections: &Protections,
+        consistent: bool,
+    ) -> Verdict {
         let mut verdict =
             Verdict { health: v1::Health::Healthy, reasons: Vec::new(), critical: 0, degraded: 0 };
         if let Some(refusal) =
@@ -164,7 +176,8 @@ impl ApiView<'_> {
             verdict.add(if is_problem { v1::Health::Degraded } else { v1::Health::Healthy }, note.clone());
         }
         verdict.reasons.extend(self.outdated_notes());
-        self.check_equipment(&mut verdict);
+        self.check_protection(protections, &mut verdict);
+        self.check_equipment(protections, &mut verdict);
         verdict.reasons.extend(self.address_notes());
         verdict.reasons.extend(self.link_warnings());
         verdict.finish()

@@ -8,6 +8,7 @@ use super::{
 use cluster_core::{
     ids::NodeId,
     ledger::{Mark, Node, Workload},
+    protection::Protections,
     recovery::{
         obstacles,
         placement::{is_candidate, needs},
@@ -68,8 +69,8 @@ impl ApiView<'_> {
         }
     }
 
-    /// Says which hosts couldn't take over which workload, before a failure shows it.
-    pub(super) fn check_equipment(&self, verdict: &mut Verdict) {
+    /// Says which hosts couldn't take over which workload, unless its protection has said that.
+    pub(super) fn check_equipment(&self, protections: &Protections, verdict: &mut Verdict) {
         let ledger = self.ledger;
         let hosts: Vec<(&NodeId, &Node)> =
             ledger.nodes.iter().filter(|(_, node)| is_candidate(node)).collect();
@@ -90,6 +91,7 @@ impl ApiView<'_> {
         };
         let concerned = ledger
             .listed_workloads()
+            .filter(|(name, _)| protections.get(*name).is_none_or(|found| !found.needs_attention()))
             .filter(|(_, workload)| workload.desired() > 0 && is_concerned(workload));
         for (name, workload) in concerned.take(WORKLOADS_EXAMINED) {
             let mut by_cause: BTreeMap<String, (Text, Vec<&String>)> = BTreeMap::new();

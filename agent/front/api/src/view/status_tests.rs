@@ -572,3 +572,20 @@ fn three_hosts_are_degraded_until_all_vote() {
     stage.play(Body::VotersSet { voters: VoterSettings { count: 1, timeout_ms: 60_000 } });
     expect(&stage, Health::Healthy, "holdfast raft voters 3");
 }
+
+#[test]
+fn a_workload_without_a_successor_degrades_the_cluster_with_one_reason() {
+    use cluster_core::ledger::{Examination, Obstacle};
+    let mut stage = TestCluster::healthy();
+    with_route(&mut stage);
+    for (node, health, successors) in [(1, Health::Healthy, 1), (3, Health::Degraded, 0)] {
+        let obstacle = Obstacle { version: 0, text: "no java".into(), lacks_secret: false };
+        let found =
+            Examination { obstacles: [("counter".to_owned(), obstacle)].into(), ..Examination::default() };
+        stage.play(Body::HostExamined { node: NodeId(node), found });
+        let status = stage.view().status(true);
+        assert_eq!((status.health(), status.reasons.len()), (health, 1), "{:?}", status.reasons);
+        assert!(has_reason(&status, "no java"));
+        assert_eq!(status.workloads[0].protection.as_ref().unwrap().successors.len(), successors);
+    }
+}

@@ -36,10 +36,10 @@ const RESTARTS_AGAIN: usize = 2;
 const STEADY_AFTER_MS: u64 = 20_000;
 
 impl ApiView<'_> {
-    /// All workloads, by name. A deleted one is included until its last instance has ended.
+    /// All workloads, by name, without their protection. A deleted one is included until its last instance has ended.
     #[must_use]
     pub fn workloads(&self) -> Vec<v1::Workload> {
-        self.ledger.listed_workloads().map(|(name, w)| self.workload(name, w)).collect()
+        self.ledger.listed_workloads().map(|(name, w)| self.workload_in_list(name, w)).collect()
     }
 
     /// As [`ApiView::workloads`], without specifications, checks, versions and names. In large clusters this is much quicker.
@@ -50,6 +50,14 @@ impl ApiView<'_> {
 
     #[must_use]
     pub fn workload(&self, name: &str, workload: &Workload) -> v1::Workload {
+        let mut shown = self.workload_in_list(name, workload);
+        self.add_protection(core::slice::from_mut(&mut shown));
+        shown
+    }
+
+    /// Without its protection, which [`ApiView::add_protection`] adds to a whole list.
+    #[must_use]
+    pub fn workload_in_list(&self, name: &str, workload: &Workload) -> v1::Workload {
         let (dns_name, dns_answers) = self.dns(workload);
         v1::Workload {
             dns_name,
@@ -63,7 +71,7 @@ impl ApiView<'_> {
         }
     }
 
-    /// As [`ApiView::workload`], without its specification, checks, versions and name in DNS.
+    /// As [`ApiView::workload_in_list`], without its specification, checks, versions and name in DNS.
     #[must_use]
     pub fn workload_state(&self, name: &str, workload: &Workload) -> v1::Workload {
         let desired = self.desired(workload);

@@ -1,7 +1,7 @@
 //! The changes that applying workloads makes. A dry run finds them on a copy of the ledger.
 
 use super::plan_abilities;
-use crate::{errors, request::leader::accepted};
+use crate::{errors, request::leader::accepted, view::survey};
 use cluster_core::{
     database::volume::Volume,
     ids::{LogId, NodeId, RequestId},
@@ -9,6 +9,7 @@ use cluster_core::{
         Body, Command, Feature, Kind, Ledger, Node, NodeState, Placement, Reply, Role, Slot, VolumeSpec,
         WorkloadSpec, service_of_volume,
     },
+    protection::messages::losses,
     recovery::{
         self, Heard, LiveView, RecoveryView,
         placement::{WhyNot, explain},
@@ -173,7 +174,25 @@ pub fn dry_run(
             change.version = before.get(&change.workload).copied().unwrap_or(0);
         }
     }
+    add_lost_protection(ledger, &copy, live, &mut planned);
     Ok(planned)
+}
+
+/// A loss for a workload outside the request becomes a note on the first change.
+fn add_lost_protection(
+    before: &Ledger,
+    after: &Ledger,
+    live: &ClusterSnapshot,
+    planned: &mut [v1::PlannedChange],
+) {
+    for gap in losses(&survey(before, live).all(), &survey(after, live).all()) {
+        let concerned = planned.iter().position(|change| gap.workloads.first() == Some(&change.workload));
+        if let Some(change) =
+            planned.get_mut(concerned.unwrap_or_default()).filter(|change| !change.cannot_start)
+        {
+            change.notes.push(gap.describe().into());
+        }
+    }
 }
 
 /// Applies an entry to a copy of the ledger. A rejection is an error.

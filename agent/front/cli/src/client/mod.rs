@@ -9,7 +9,7 @@ use cluster_core::time::span_of;
 pub use error::ClientError;
 use futures::{Stream, StreamExt as _, future::BoxFuture, stream::BoxStream};
 use holdfast_proto::{
-    ErrorReason, STALE_METADATA,
+    ErrorReason, STALE_METADATA, WARNING_METADATA,
     internal::{LeaveRequest, LeaveResponse, peer_service_client::PeerServiceClient},
     v1::{
         self, access_service_client::AccessServiceClient, alert_service_client::AlertServiceClient,
@@ -42,7 +42,7 @@ use std::{
 use tokio::net::UnixStream;
 use tonic::{
     Code, Request, Response, Status,
-    metadata::{Ascii, MetadataValue},
+    metadata::{Ascii, MetadataMap, MetadataValue},
     service::{Interceptor, interceptor::InterceptedService},
     transport::{Channel, Endpoint, Uri},
 };
@@ -98,6 +98,12 @@ impl Interceptor for Headers {
             }
         }
         Ok(request)
+    }
+}
+
+fn print_warnings(metadata: &MetadataMap) {
+    for warning in metadata.get_all_bin(WARNING_METADATA).iter().filter_map(|value| value.to_bytes().ok()) {
+        eprintln!("warning: {}", clean(&String::from_utf8_lossy(&warning)));
     }
 }
 
@@ -443,6 +449,7 @@ impl CliClient {
                 "holdfast: {agent} can't reach the leader: this is what it knows by itself, and may be old"
             );
         }
+        print_warnings(response.metadata());
         Ok(response.into_inner())
     }
 

@@ -9,9 +9,11 @@ use crate::{
     failure,
     node::{agent_trouble, scheduling_word},
     text::{RenderContext, ago, count, word},
+    workload::protection,
 };
 use holdfast_proto::v1::{
-    AgentState, Failure, GetStatusResponse, Health, InstanceState, Node, NodeState, Scheduling, Workload,
+    AgentState, Failure, GetStatusResponse, Health, InstanceState, Node, NodeState, ProtectionState,
+    Scheduling, Workload,
 };
 
 /// `--warning` and `--critical`.
@@ -120,6 +122,11 @@ pub fn workload(workload: &Workload, status: &GetStatusResponse, limits: &Limits
         let state = limits.judge((*healthy).into(), fails, fails && *running == 0);
         let is_starting = misses && !fails;
         (state, if is_starting { format!("is starting, {counts}") } else { counts })
+    };
+    let risk = workload.protection.as_ref().filter(|found| found.state() == ProtectionState::AtRisk);
+    let (state, text) = match risk.filter(|_| state == State::Ok && limits.warning.is_none()) {
+        Some(risk) => (State::Warning, format!("{text}; {}", protection::summary(risk))),
+        None => (state, text),
     };
     let details = workload.instances.iter().map(|instance| {
         let node = instance.node.as_ref().map_or_else(String::new, |node| format!(" on {node}"));

@@ -14,6 +14,7 @@ mod order;
 mod outdated;
 mod partition_text;
 pub(super) mod progress;
+pub(crate) mod protection;
 mod prune;
 pub(super) mod refresh;
 pub(super) mod show;

@@ -16,9 +16,22 @@ pub fn register(registry: &mut Registry, view: ApiView<'_>, workloads: &[v1::Wor
     let help = "Up-time of the workload since it was applied, without planned stops, from 0 to 1";
     let ratios = availability(view, v1::AvailabilityBy::Workload, "workload");
     gauges(registry, "workload_availability_ratio", help, ratios);
+    let is_protected = each(|w| has_state(w, v1::ProtectionState::Protected).into());
+    gauges(registry, "workload_protected", "1 if another host would take over with all data", is_protected);
+    let is_at_risk = each(|w| has_state(w, v1::ProtectionState::AtRisk).into());
+    gauges(
+        registry,
+        "workload_at_risk",
+        "1 if the workload should survive a lost host, but wouldn't",
+        is_at_risk,
+    );
     backups(registry, workloads, view.now);
     databases(registry, workloads);
     volumes(registry, workloads);
+}
+
+fn has_state(workload: &v1::Workload, state: v1::ProtectionState) -> bool {
+    workload.protection.as_ref().is_some_and(|protection| protection.state() == state)
 }
 
 fn databases(registry: &mut Registry, workloads: &[v1::Workload]) {

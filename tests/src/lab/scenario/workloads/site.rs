@@ -80,7 +80,8 @@ fn starts_where_it_can(lab: &Lab) -> Result<Run, LabError> {
     }
     await_loaded(lab, "first")?;
     lab.until(0, "the hosts to be named", SETTLES, |status| {
-        status.reasons.iter().any(|reason| reason.contains("couldn't start app"))
+        status.health == "degraded"
+            && status.reasons.iter().any(|reason| reason.contains("no other host could take over"))
     })?;
     Ok(run)
 }

@@ -1,0 +1,101 @@
+//! The protection of workloads, in their messages and in the status.
+
+use super::{ApiView, status::Verdict};
+use cluster_core::{
+    ledger::{AgentState, Ledger},
+    protection::{
+        Protection, Protections, Reporting, State, Survey,
+        messages::{Gap, gaps, notes},
+    },
+    text::{Text, catalogue::general},
+};
+use holdfast_language::facts;
+use holdfast_node::snapshot::{ClusterSnapshot, LiveState};
+use holdfast_proto::v1;
+
+/// The ledger may be a copy with a change that isn't made yet.
+#[must_use]
+pub fn survey<'l>(ledger: &'l Ledger, live: &ClusterSnapshot) -> Survey<'l> {
+    let unwell = live.members.iter().filter(|(_, member)| {
+        member.state != LiveState::Alive || member.sick.is_some() || member.agent != AgentState::Up
+    });
+    let mut voters = live.voter_groups.clone();
+    if voters.is_empty() && !live.voters.is_empty() {
+        voters.push(live.voters.keys().copied().collect());
+    }
+    Survey::new(ledger, unwell.map(|(id, _)| *id).collect()).with_voters(voters)
+}
+
+/// The notes of hosts about these workloads, without those that are a reason already.
+fn further_notes<'l>(ledger: &'l Ledger, all: &Protections) -> BTreeMap<&'l str, Vec<Text>> {
+    notes(ledger, |workload, text| all.get(workload).is_some_and(|found| !found.reasons.contains(text)))
+}
+
+fn sentence(text: &Text) -> Text {
+    general::FULL_STOP.with(&[text])
+}
+
+impl<'a> ApiView<'a> {
+    #[must_use]
+    pub fn protection_survey(&self) -> Survey<'a> {
+        survey(self.ledger, self.live)
+    }
+
+    /// Sets `protection` in each message. This reads all workloads of the ledger, so call it once for a list.
+    pub fn add_protection(&self, workloads: &mut [v1::Workload]) -> Protections {
+        let all = self.assess(workloads.iter().map(|shown| &shown.name));
+        let mut notes = further_notes(self.ledger, &all);
+        for shown in workloads {
+            let notes = notes.remove(shown.name.as_str()).unwrap_or_default();
+            shown.protection = all.get(&shown.name).map(|found| self.protection_message(found, &notes));
+        }
+        all
+    }
+
+    fn protection_message(&self, found: &Protection, notes: &[Text]) -> v1::Protection {
+        let state = match found.state {
+            State::Protected => v1::ProtectionState::Protected,
+            State::AtRisk => v1::ProtectionState::AtRisk,
+            State::Suspended => v1::ProtectionState::Suspended,
+            State::None => v1::ProtectionState::None,
+        };
+        v1::Protection {
+            state: state.into(),
+            successors: found.successors.iter().map(|id| self.name(*id)).collect(),
+            reasons: facts::sentences(&found.reasons),
+            reasons_facts: facts::of_each(&found.reasons),
+            notes: facts::sentences(notes),
+            notes_facts: facts::of_each(notes),
+        }
+    }
+
+    /// For these workloads, the risks that only the protection shows, and the notes of hosts.
+    pub(super) fn protection_warnings<'n>(&self, names: impl Iterator<Item = &'n String>) -> Vec<Text> {
+        let all = self.assess(names);
+        let risks = all.iter().filter(|(_, found)| found.needs_attention());
+        let risks = gaps(risks.map(|(name, found)| (name.as_str(), found)));
+        let notes = further_notes(self.ledger, &all).into_values().flatten();
+        risks.iter().map(Gap::describe).chain(notes).map(|text| sentence(&text)).collect()
+    }
+
+    fn assess<'n>(&self, names: impl Iterator<Item = &'n String>) -> Protections {
+        let survey = self.protection_survey();
+        names
+            .filter_map(|name| Some((name.clone(), survey.protection(self.ledger.workloads.get(name)?))))
+            .collect()
+    }
+
+    /// Must follow the other checks. A risk with a reason of its own, such as a dead node, is repeated only if the cluster
+    /// would otherwise count as healthy.
+    pub(super) fn check_protection(&self, all: &Protections, verdict: &mut Verdict) {
+        let is_healthy = verdict.is_healthy();
+        let stated = all.iter().filter(|(_, found)| {
+            found.reporting == Reporting::Own || (is_healthy && found.state == State::AtRisk)
+        });
+        for gap in gaps(stated.map(|(name, found)| (name.as_str(), found))) {
+            let health = if gap.state == State::AtRisk { v1::Health::Degraded } else { v1::Health::Healthy };
+            verdict.add(health, sentence(&gap.describe()));
+        }
+        verdict.reasons.extend(further_notes(self.ledger, all).values().flatten().map(sentence));
+    }
+}

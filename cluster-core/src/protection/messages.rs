@@ -1,0 +1,107 @@
+//! Words the protection of workloads. Workloads or hosts with the same cause are named together.
+
+use super::{Protection, Protections, Reporting, State};
+use crate::{
+    ledger::{Concern, Ledger, NodeState},
+    text::{
+        Text,
+        catalogue::{general, protection},
+    },
+};
+use std::collections::BTreeMap;
+
+/// Further names are only counted.
+const NAMES_MAX: usize = 5;
+/// The most texts that hosts contribute about one workload.
+const CAUSES_MAX: usize = 8;
+
+fn first_names(mut names: Vec<String>) -> Text {
+    names.sort();
+    let more = names.len().saturating_sub(NAMES_MAX);
+    names.truncate(NAMES_MAX);
+    if more == 0 { Text::names(&names) } else { general::AND_MORE_NAMES.with(&[&Text::names(&names), &more]) }
+}
+
+/// Takes hosts with what each says, and returns each text once, after the names of its hosts.
+pub(super) fn by_hosts(said: impl IntoIterator<Item = (String, Text)>) -> impl Iterator<Item = (Text, Text)> {
+    let mut groups: Vec<(Vec<String>, Text)> = Vec::new();
+    for (host, text) in said {
+        if let Some((hosts, _)) = groups.iter_mut().find(|(_, known)| *known == text) {
+            hosts.push(host);
+        } else if groups.len() < CAUSES_MAX {
+            groups.push((vec![host], text));
+        }
+    }
+    groups.into_iter().map(|(hosts, text)| (first_names(hosts), text))
+}
+
+/// Workloads that lack protection for the same reasons.
+#[derive(Debug)]
+pub struct Gap {
+    pub state: State,
+    pub workloads: Vec<String>,
+    pub cause: Text,
+}
+
+impl Gap {
+    #[must_use]
+    pub fn describe(&self) -> Text {
+        let template = match self.state {
+            State::AtRisk => protection::AT_RISK,
+            State::Suspended => protection::SUSPENDED,
+            State::None | State::Protected => protection::UNPROTECTED,
+        };
+        template.with(&[&first_names(self.workloads.clone()), &self.cause])
+    }
+}
+
+/// Risks come first. Protected workloads are left out.
+pub fn gaps<'a>(workloads: impl IntoIterator<Item = (&'a str, &'a Protection)>) -> Vec<Gap> {
+    let mut gaps: BTreeMap<(State, String), Gap> = BTreeMap::new();
+    for (name, found) in workloads.into_iter().filter(|(_, found)| found.state != State::Protected) {
+        let cause = general::STATEMENTS.join(&found.reasons);
+        let gap = gaps.entry((found.state, cause.to_string()));
+        gap.or_insert(Gap { state: found.state, workloads: Vec::new(), cause })
+            .workloads
+            .push(name.to_owned());
+    }
+    gaps.into_values().collect()
+}
+
+/// What the living hosts have observed, by workload. The most serious notes come first.
+#[must_use]
+pub fn notes(ledger: &Ledger, is_wanted: impl Fn(&str, &Text) -> bool) -> BTreeMap<&str, Vec<Text>> {
+    let mut observed: BTreeMap<&str, Vec<(Concern, &String, &Text)>> = BTreeMap::new();
+    for node in ledger.nodes.values().filter(|node| node.state == NodeState::Alive) {
+        for (workload, all) in node.examination.iter().flat_map(|found| &found.observations) {
+            let wanted = all.iter().filter(|one| is_wanted(workload, &one.text));
+            observed
+                .entry(workload)
+                .or_default()
+                .extend(wanted.map(|one| (one.concern, &node.profile.name, &one.text)));
+        }
+    }
+    let mut notes = BTreeMap::new();
+    for (workload, mut all) in observed {
+        all.sort_by_key(|(concern, ..)| *concern);
+        let grouped = by_hosts(all.into_iter().map(|(_, host, text)| (host.clone(), text.clone())));
+        notes.insert(
+            workload,
+            grouped.map(|(hosts, text)| protection::OBSERVED.with(&[&workload, &hosts, &text])).collect(),
+        );
+    }
+    notes
+}
+
+/// What a change has taken from the protection of workloads.
+#[must_use]
+pub fn losses(before: &Protections, after: &Protections) -> Vec<Gap> {
+    let is_lower = |name: &String, now: &Protection| match before.get(name) {
+        _ if now.reporting == Reporting::Needless => false,
+        Some(earlier) if earlier.state == State::AtRisk => false,
+        Some(earlier) if earlier.state == State::Protected => true,
+        Some(earlier) if !earlier.successors.is_empty() => now.successors.is_empty(),
+        _ => now.needs_attention(),
+    };
+    gaps(after.iter().filter(|(name, now)| is_lower(name, now)).map(|(name, now)| (name.as_str(), now)))
+}

@@ -1,0 +1,135 @@
+//! If a workload's host were lost now, which hosts would take over, with all its data?
+//!
+//! The answer is a pure function of the ledger, the voters, and the nodes that aren't heard. It applies the leader's own
+//! rules of placement and succession. `hosts` judges one host, `room` the resources for all workloads of a lost host,
+//! `verdict` one workload, and `messages` words the results.
+
+mod hosts;
+pub mod messages;
+mod room;
+#[cfg(test)]
+mod tests;
+mod verdict;
+
+use crate::{
+    ids::NodeId,
+    ledger::{AgentState, Ledger, NodeState},
+    recovery::{circuit_breaker, node_loads::NodeLoads},
+    text::Text,
+};
+use core::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The search for successors ends with this many.
+pub const SUCCESSORS_MAX: usize = 8;
+/// A survey assesses no further workload once it has found this many hosts unsuitable.
+const REJECTIONS_MAX: usize = 20_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum State {
+    /// The workload is meant to survive the loss of its host, but wouldn't.
+    AtRisk,
+    /// By planned work.
+    Suspended,
+    /// By the operator's choice.
+    None,
+    Protected,
+}
+
+/// Who tells people of the reasons. One cause must lead to one message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reporting {
+    /// Only the protection shows the cause.
+    Own,
+    /// The cause has a status reason or an alert of its own, as a dead node has.
+    Elsewhere,
+    /// Nothing is to be protected yet, or at all.
+    Needless,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Protection {
+    pub state: State,
+    /// The host of the confirming copy comes first.
+    pub successors: Vec<NodeId>,
+    /// Why the state isn't `Protected`.
+    pub reasons: Vec<Text>,
+    pub reporting: Reporting,
+}
+
+impl Protection {
+    /// Whether it is at risk for a cause that nothing else reports.
+    #[must_use]
+    pub fn needs_attention(&self) -> bool {
+        self.state == State::AtRisk && self.reporting == Reporting::Own
+    }
+}
+
+/// By workload.
+pub type Protections = BTreeMap<String, Protection>;
+
+/// What a host is to a workload.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Standing {
+    Runs,
+    /// It could take over, and its copy confirms each write.
+    Confirms,
+    Successor,
+    Excluded(Text),
+}
+
+/// Assesses the workloads of one state of the cluster. Creating it reads every workload once.
+#[derive(Debug)]
+pub struct Survey<'l> {
+    ledger: &'l Ledger,
+    silent: BTreeSet<NodeId>,
+    /// The nodes that haven't left, with witnesses.
+    hosts: usize,
+    voters: Vec<BTreeSet<NodeId>>,
+    are_moves_held: bool,
+    loads: NodeLoads,
+    /// For each host that was asked about, its workloads for which no room would be left.
+    crowded_out: RefCell<BTreeMap<NodeId, BTreeSet<&'l str>>>,
+    rejections: Cell<usize>,
+}
+
+impl<'l> Survey<'l> {
+    /// `silent`: the nodes that are alive in the ledger, but suspect or sick.
+    #[must_use]
+    pub fn new(ledger: &'l Ledger, silent: BTreeSet<NodeId>) -> Self {
+        Self {
+            ledger,
+            silent,
+            hosts: ledger.nodes.values().filter(|node| node.state != NodeState::Left).count(),
+            voters: Vec::new(),
+            are_moves_held: circuit_breaker::state(ledger).engaged,
+            loads: NodeLoads::of(ledger),
+            crowded_out: RefCell::default(),
+            rejections: Cell::default(),
+        }
+    }
+
+    /// One set of voters, or both during a change. Without them, the cluster is assumed to keep its majority.
+    #[must_use]
+    pub fn with_voters(self, voters: Vec<BTreeSet<NodeId>>) -> Self {
+        Self { voters, ..self }
+    }
+
+    /// The protection of each workload, until the survey is exhausted.
+    #[must_use]
+    pub fn all(&self) -> Protections {
+        let workloads = self.ledger.listed_workloads().take_while(|_| !self.is_exhausted());
+        workloads.map(|(name, workload)| (name.clone(), self.protection(workload))).collect()
+    }
+
+    /// Whether further workloads need another survey.
+    #[must_use]
+    pub fn is_exhausted(&self) -> bool {
+        self.rejections.get() >= REJECTIONS_MAX
+    }
+
+    fn is_online(&self, id: NodeId) -> bool {
+        let node = self.ledger.nodes.get(&id).filter(|_| !self.silent.contains(&id));
+        node.is_some_and(|node| node.state == NodeState::Alive && node.agent.state == AgentState::Up)
+    }
+}

@@ -1,0 +1,154 @@
+//! Compares the protection with what the leader really does after a loss.
+
+use super::{Protection, State, Survey};
+use crate::{
+    alerting::rules::WORKLOAD_AT_RISK,
+    ids::NodeId,
+    ledger::{Body, Concern, Examination, HostObservation, Obstacle, WorkloadSpec},
+    recovery::harness::{Play, replicas, singleton},
+};
+
+const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+
+fn running(specs: Vec<WorkloadSpec>) -> Play {
+    let mut play = Play::new(&[""; 3]);
+    play.apply(specs);
+    for node in NODES {
+        play.commit(Body::HostExamined { node, found: Examination::default() });
+    }
+    play.run(10_000);
+    play
+}
+
+fn assess(play: &Play, name: &str) -> Protection {
+    Survey::new(&play.ledger, [].into())
+        .with_voters(vec![NODES.into()])
+        .protection(&play.ledger.workloads[name])
+}
+
+fn others(play: &Play) -> Vec<NodeId> {
+    NODES.into_iter().filter(|node| play.node_of("app", 0) != Some(*node)).collect()
+}
+
+fn remove_program(play: &mut Play, node: NodeId) {
+    let obstacle = Obstacle {
+        version: play.ledger.workloads["app"].version,
+        text: "no java".into(),
+        lacks_secret: false,
+    };
+    let found = Examination { obstacles: [("app".to_owned(), obstacle)].into(), ..Examination::default() };
+    play.commit(Body::HostExamined { node, found });
+}
+
+/// Loses the host of `app`, and checks that exactly the protected workloads move, each to one of its successors.
+fn assert_forecast_holds(mut play: Play) {
+    let host = play.node_of("app", 0).unwrap();
+    let forecasts: Vec<(String, Protection)> =
+        play.ledger.placements_on(host).map(|(name, ..)| (name.to_owned(), assess(&play, name))).collect();
+    play.lose(&[&play.name(host)]);
+    play.run(20_000);
+    for (name, forecast) in forecasts {
+        let next = play.node_of(&name, 0);
+        assert_eq!(next.is_some(), forecast.state == State::Protected, "{name}: {forecast:?}");
+        assert!(next.is_none_or(|next| forecast.successors.contains(&next)), "{name}: {forecast:?}");
+    }
+}
+
+/// For each alert about a risk, whether it still fires.
+fn alerts(play: &Play) -> Vec<bool> {
+    play.ledger
+        .alerts
+        .values()
+        .filter(|alert| alert.name == WORKLOAD_AT_RISK)
+        .map(|alert| alert.ends_at.is_none())
+        .collect()
+}
+
+fn follower() -> WorkloadSpec {
+    let mut spec = singleton("proxy");
+    spec.placement.with = Some("app".to_owned());
+    spec
+}
+
+#[test]
+fn a_host_without_the_program_is_no_successor_of_the_workload_or_its_follower() {
+    for lacking in 0..=2 {
+        let mut play = running(vec![singleton("app"), follower()]);
+        let others = others(&play);
+        others[..lacking].iter().for_each(|node| remove_program(&mut play, *node));
+        assert_eq!(assess(&play, "proxy").successors, others[lacking..]);
+        assert_forecast_holds(play);
+    }
+}
+
+#[test]
+fn workloads_that_each_fit_may_not_fit_together() {
+    let mut play = running(Vec::new());
+    for node in [NODES[0], NODES[1]] {
+        play.ledger.nodes.get_mut(&node).unwrap().profile.cpu_millis = 1_000;
+        play.commit(Body::NodeDraining { node });
+    }
+    let mut specs = ["app", "cache", "wiki"].map(singleton);
+    specs.iter_mut().for_each(|spec| spec.resources.cpu_millis = 600);
+    play.apply(specs.into());
+    play.run(10_000);
+    assert_eq!(assess(&play, "wiki").state, State::Suspended);
+    for node in [NODES[0], NODES[1]] {
+        play.commit(Body::NodeUndrained { node });
+    }
+    assert!(assess(&play, "wiki").needs_attention());
+    assert_forecast_holds(play);
+}
+
+#[test]
+fn a_choice_is_no_risk() {
+    let mut pinned = singleton("app");
+    pinned.placement.require = "name == 'n2'".to_owned();
+    let mut everywhere = replicas("web", 3);
+    everywhere.ports.insert("http".to_owned(), 80);
+    let play = running(vec![pinned, follower(), everywhere]);
+    let states = ["app", "proxy", "web"].map(|name| assess(&play, name).state);
+    assert_eq!(states, [State::None, State::None, State::Protected]);
+}
+
+#[test]
+fn unreplicated_writes_count_only_where_the_workload_runs() {
+    let mut play = running(vec![singleton("app")]);
+    let writes = HostObservation { concern: Concern::UnreplicatedWrites, text: "it writes /journal".into() };
+    let found =
+        Examination { observations: [("app".to_owned(), vec![writes])].into(), ..Examination::default() };
+    for (node, state) in
+        [(others(&play)[0], State::Protected), (play.node_of("app", 0).unwrap(), State::AtRisk)]
+    {
+        play.commit(Body::HostExamined { node, found: found.clone() });
+        assert_eq!(assess(&play, "app").state, state);
+    }
+}
+
+#[test]
+fn a_dead_voter_is_a_risk_without_a_further_alert() {
+    let mut play = running(vec![singleton("app")]);
+    play.lose(&[&play.name(others(&play)[1])]);
+    play.run(120_000);
+    assert_eq!((assess(&play, "app").state, alerts(&play)), (State::AtRisk, vec![]));
+}
+
+#[test]
+fn a_lasting_risk_has_one_alert_until_it_is_repaired() {
+    let mut play = running(vec![singleton("app"), follower()]);
+    others(&play).into_iter().for_each(|node| remove_program(&mut play, node));
+    play.run(50_000);
+    assert!(alerts(&play).is_empty());
+    play.run(25_000);
+    assert_eq!(alerts(&play), [true]);
+
+    play.new_leader();
+    play.commit(Body::MaintenanceBegun { workload: None, for_ms: 30_000 });
+    assert_eq!(assess(&play, "app").state, State::Suspended);
+    play.run(120_000);
+    assert_eq!(alerts(&play), [true]);
+
+    play.commit(Body::HostExamined { node: others(&play)[0], found: Examination::default() });
+    play.run(7_000);
+    assert_eq!(alerts(&play), [false]);
+}
