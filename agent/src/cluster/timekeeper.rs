@@ -51,6 +51,18 @@ pub fn time_for_others() -> Option<WallTime> {
     (!HOLDS.load(Ordering::Relaxed)).then(clock::wall)
 }
 
+/// The difference of this host's clock that belongs into its profile. While time is held, the present difference is how
+/// long the cluster was off. The leader would take that for a known error of its clock, and keep the held time.
+#[must_use]
+pub fn reported_ahead_ms(replica: &Replica, me: NodeId) -> i64 {
+    if HOLDS.load(Ordering::Relaxed) { recorded_ahead_ms(replica, me) } else { clock::host_ahead_ms() }
+}
+
+/// The difference of this host's clock according to the ledger.
+fn recorded_ahead_ms(replica: &Replica, me: NodeId) -> i64 {
+    replica.read(|ledger| ledger.nodes.get(&me).map_or(0, |node| node.profile.clock_ahead_ms))
+}
+
 fn set_measured() {
     MEASURED.store(true, Ordering::Relaxed);
     HOLDS.store(false, Ordering::Relaxed);
@@ -74,11 +86,8 @@ pub fn hold_time(replica: &Replica, me: NodeId, voters: &Groups) {
 /// Goes by the difference that this agent published before it restarted, until it measures its clock. After a loss of
 /// power a host may have forgotten the time. The ledger's clock is then right, until the voters have compared theirs.
 fn recall(replica: &Replica, me: NodeId) {
-    let (published, known) = replica.read(|ledger| {
-        let me = ledger.nodes.get(&me);
-        (me.map(|node| node.profile.clock_ahead_ms), ledger.clock)
-    });
-    publish(published.unwrap_or_default());
+    publish(recorded_ahead_ms(replica, me));
+    let known = replica.read(|ledger| ledger.clock);
     if known.since_ms(clock::wall()) > SET_BACK_MS {
         publish(ahead_of(known));
     }
@@ -106,6 +115,10 @@ impl Timekeeper {
         let (mut moved_at, mut live) = (None, self.live.clone());
         loop {
             let leader = self.live.borrow().leader;
+            // The next leader may need this voter's time for a majority.
+            if leader.is_some_and(|leader| leader != self.me) && HOLDS.swap(false, Ordering::Relaxed) {
+                recall(&self.replica, self.me);
+            }
             let pause = match leader {
                 None => ASK_AGAIN,
                 Some(leader) if leader == self.me => {
@@ -171,8 +184,7 @@ impl Timekeeper {
             return false;
         }
         // This host's clock may have been known to be off before the agent restarted.
-        let known = |ledger: &Ledger| ledger.nodes.get(&self.me).map_or(0, |n| n.profile.clock_ahead_ms);
-        let own = host_ms.saturating_sub(self.replica.read(known));
+        let own = host_ms.saturating_sub(recorded_ahead_ms(&self.replica, self.me));
         let ahead = host_ms.saturating_sub(first_time(own, answers));
         set_measured();
         publish(if ahead.abs() <= TOLERATED_MS { 0 } else { ahead });

@@ -2,7 +2,7 @@
 //! leaves.
 
 use crate::{
-    cluster::profile::differs,
+    cluster::{profile::differs, timekeeper::reported_ahead_ms},
     context::LoopContext,
     input::Input,
     peer_calls::duplicates::duplicate_error,
@@ -18,7 +18,6 @@ use cluster_core::{
     text::Text,
     time::Instant,
 };
-use holdfast_common::clock;
 use holdfast_node::{Identity, raft::RaftHandle as _};
 use holdfast_workload::units;
 use std::{sync::Arc, time::Duration};
@@ -105,7 +104,7 @@ impl Registration {
             return;
         }
         if reports_abilities {
-            self.profile.clock_ahead_ms = clock::host_ahead_ms();
+            self.profile.clock_ahead_ms = reported_ahead_ms(&context.replica, me);
             self.profile.http.clone_from(&context.identity.address.announced().http);
             let known = context.abilities.borrow();
             self.profile.fence_required = context.fencing.required;
