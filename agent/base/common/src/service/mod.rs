@@ -14,12 +14,18 @@ use crate::{
 };
 use std::{collections::BTreeMap, os::unix::process::CommandExt as _, path::Path, process::Command};
 
+const SYSTEM_BUS: &str = "/run/dbus/system_bus_socket";
+
 /// The default variables of a service, overridden by the workload's `own`.
 #[must_use]
 pub fn environment(user: Option<&User>, own: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     // The host's LC_* would override the workload's LANG.
     let mut all = if own.contains_key("LANG") { BTreeMap::new() } else { locale::variables(Path::new("/")) };
     all.insert("PATH".into(), DEFAULT_PATH.into());
+    // Root's systemctl prefers systemd's private socket, but refuses a peer that is outside of its PID namespace.
+    if Path::new(SYSTEM_BUS).exists() {
+        all.insert("SYSTEMCTL_FORCE_BUS".into(), "1".into());
+    }
     all.extend(user.into_iter().flat_map(User::variables).map(|(name, value)| (name.into(), value.into())));
     all.extend(own.clone());
     all
