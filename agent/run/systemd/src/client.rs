@@ -1,14 +1,15 @@
 //! `holdfast systemd-client`: the guard's child, which stands for a unit of systemd.
 //!
 //! It has systemd start the unit, tells the agent when the unit is ready, and ends when the unit has ended, except
-//! during maintenance. On SIGTERM, it stops the unit. If it is killed, the guard or its successor kills the unit's control
-//! group.
+//! during maintenance, or if a package manager has stopped it. On SIGTERM, it stops the unit. If it is killed, the guard
+//! or its successor kills the unit's control group.
 
 use crate::{
     drop_in,
     follow::{Follower, State},
     journal::Journal,
     manager::SystemdError,
+    package_manager::{self, PackageStop},
     permission::{self, Granted},
     report,
     settings::Settings,
@@ -22,11 +23,14 @@ use cluster_core::text::{
 };
 use futures::FutureExt as _;
 use holdfast_guard::client_files::{Readiness, Status, StatusWriter};
-use std::{process::ExitCode, time::Duration};
+use std::{
+    process::ExitCode,
+    time::{Duration, Instant},
+};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 const FAILURE: u8 = 1;
-const MAINTENANCE_CHECK_EVERY: Duration = Duration::from_millis(250);
+const CHECK_WHILE_STOPPED_EVERY: Duration = Duration::from_millis(250);
 
 /// Runs the unit that the environment variable `HOLDFAST_DRIVER` names. Returns the exit code of its main process, 128
 /// and the number of the signal that ended it, or 1.
@@ -104,14 +108,23 @@ async fn run_permitted(
         state = follower.state() => state,
         _ = terminate.recv() => return stop_unit(settings, granted, follower, &status.of_unit).await,
     };
-    while !state.has_ended() || settings.is_in_maintenance() {
+    let may_be_upgraded = || settings.is_service && package_manager::is_working();
+    loop {
         if state.has_ended() {
-            let stopped = maintenance::UNIT_STOPPED.with(&[&unit]);
+            let by_package = (follower.was_stopped_on_request() && may_be_upgraded())
+                .then(|| PackageStop::new(Instant::now()));
+            let stopped = if by_package.is_some() {
+                maintenance::STOPPED_BY_PACKAGE.with(&[&unit])
+            } else if settings.is_in_maintenance() {
+                maintenance::UNIT_STOPPED.with(&[&unit])
+            } else {
+                break;
+            };
             report::line(&stopped);
             shown.clear();
             status.write(Readiness::Starting, stopped);
             state = tokio::select! {
-                state = await_start(settings, follower) => state?,
+                state = await_start(settings, follower, by_package) => state?,
                 _ = terminate.recv() => return stop_unit(settings, granted, follower, &status.of_unit).await,
             };
             continue;
@@ -131,6 +144,10 @@ async fn run_permitted(
             }
         }
         status.update(unit, &state);
+        if state.is_being_stopped() && may_be_upgraded() {
+            // Otherwise the checks that fail during a slow stop would restart the unit.
+            status.write(Readiness::Starting, maintenance::STOPPED_BY_PACKAGE.with(&[&unit]));
+        }
         state = tokio::select! {
             state = follower.changed() => state,
             _ = terminate.recv() => return stop_unit(settings, granted, follower, &status.of_unit).await,
@@ -142,17 +159,23 @@ async fn run_permitted(
     Ok(end.exit_code())
 }
 
-/// Waits until the operator starts the unit, which keeps its permission and its lease. If the maintenance ends first,
-/// starts it.
-async fn await_start(settings: &Settings, follower: &mut Follower) -> Result<State, SystemdError> {
-    while settings.is_in_maintenance() {
+/// Waits until the operator or the package starts the unit, which keeps its permission and its lease. Starts it if the
+/// maintenance and the package manager's time are over first.
+async fn await_start(
+    settings: &Settings,
+    follower: &mut Follower,
+    mut by_package: Option<PackageStop>,
+) -> Result<State, SystemdError> {
+    let lasts = |stop: &mut PackageStop| stop.lasts(Instant::now(), package_manager::is_working());
+    while by_package.as_mut().is_some_and(lasts) || settings.is_in_maintenance() {
         let state = follower.state().await;
         if !state.has_ended() {
             return Ok(state);
         }
-        let _or_timeout = tokio::time::timeout(MAINTENANCE_CHECK_EVERY, follower.await_signal()).await;
+        let _or_timeout = tokio::time::timeout(CHECK_WHILE_STOPPED_EVERY, follower.await_signal()).await;
     }
-    report::line(format_args!("starting {}, as the maintenance is over", settings.unit));
+    let reason = if by_package.is_some() { "no package has started it" } else { "the maintenance is over" };
+    report::line(format_args!("starting {}, as {reason}", settings.unit));
     follower.start().await?;
     Ok(follower.state().await)
 }

@@ -39,6 +39,11 @@ impl State {
         matches!(self.active.as_str(), "inactive" | "failed") && !self.has_job
     }
 
+    /// Whether it is stopping because of a job, and not because its process has exited.
+    pub(crate) fn is_being_stopped(&self) -> bool {
+        self.active == "deactivating" && self.has_job
+    }
+
     /// Whether its start is complete. For `Type=notify`, the service has sent `READY=1`.
     pub(crate) fn is_active(&self) -> bool {
         matches!(self.active.as_str(), "active" | "reloading" | "refreshing")
@@ -64,11 +69,19 @@ pub(crate) struct Follower {
     link: Option<Link>,
     /// The job that starts the unit, and its result.
     job: Option<(OwnedObjectPath, Option<String>)>,
+    /// Another program's job for the unit has succeeded since the unit was last seen running.
+    has_foreign_job_succeeded: bool,
 }
 
 impl Follower {
     pub(crate) async fn connect(unit: &str, bus: Option<&str>) -> Result<Self, SystemdError> {
-        let mut follower = Self { unit: unit.to_owned(), bus: bus.map(str::to_owned), link: None, job: None };
+        let mut follower = Self {
+            unit: unit.to_owned(),
+            bus: bus.map(str::to_owned),
+            link: None,
+            job: None,
+            has_foreign_job_succeeded: false,
+        };
         follower.link().await?;
         Ok(follower)
     }
@@ -117,6 +130,7 @@ impl Follower {
         let unit = self.unit.clone();
         let job = self.manager().await?.start(&unit).await?;
         self.job = Some((job, None));
+        self.has_foreign_job_succeeded = false;
         Ok(())
     }
 
@@ -142,17 +156,24 @@ impl Follower {
         }
     }
 
-    /// Notes the result of the job that starts the unit, and the end of the connection.
+    /// Notes the results of the unit's jobs, and the end of the connection.
     fn note(&mut self, signal: Option<zbus::Result<Message>>) {
         let Some(Ok(message)) = signal else {
             self.link = None;
             return;
         };
-        if let (Some((job, result)), Some((started, ended))) = (removed_job(&message), &mut self.job)
-            && job == *started
-        {
-            *ended = Some(result);
+        let Some((job, result)) = removed_job(&message) else { return };
+        match &mut self.job {
+            Some((started, ended)) if job == *started => *ended = Some(result),
+            _ => self.has_foreign_job_succeeded = result == "done",
         }
+    }
+
+    /// Whether a unit that has ended was stopped through systemd. A crash involves no job. The unit's result doesn't tell
+    /// the two apart, because many services exit with an error when they are stopped.
+    pub(crate) fn was_stopped_on_request(&mut self) -> bool {
+        self.note_waiting();
+        self.has_foreign_job_succeeded
     }
 
     /// Reads the state, as soon as systemd answers.
@@ -160,7 +181,10 @@ impl Follower {
         let mut reported = false;
         loop {
             match self.try_state().await {
-                Ok(state) => return state,
+                Ok(state) => {
+                    self.has_foreign_job_succeeded &= !state.runs();
+                    return state;
+                }
                 Err(error) => {
                     self.link = None;
                     if !std::mem::replace(&mut reported, true) {

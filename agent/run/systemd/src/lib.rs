@@ -14,6 +14,7 @@ mod journal;
 mod journal_export;
 mod manager;
 mod outcome;
+mod package_manager;
 mod permission;
 mod refusal;
 mod reload;

@@ -21,6 +21,9 @@ pub struct Settings {
     /// Whether a unit that runs already goes on. Otherwise it is stopped, and started again.
     #[serde(default)]
     pub adopt: bool,
+    /// Whether a package manager may stop and start the unit. That would repeat a job.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_service: bool,
     /// The D-Bus address of another systemd than that of the host, for tests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bus: Option<String>,
@@ -66,6 +69,7 @@ mod tests {
                 pauses: None,
             },
             adopt: true,
+            is_service: false,
             bus: None,
         };
         let text = serde_json::to_string(&settings).unwrap();

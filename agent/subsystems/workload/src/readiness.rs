@@ -38,11 +38,16 @@ impl Starting {
     /// A failed check doesn't count while the instance starts: systemd or the engine decides when that has failed.
     #[must_use]
     pub fn excuse(&self, mut checked: Checked) -> Checked {
-        if !checked.passing
-            && !checked.starting
-            && let Some(excused) = self.lock().get_mut(&checked.instance)
-        {
-            (*excused, checked.starting) = (true, true);
+        if checked.passing || checked.starting {
+            return checked;
+        }
+        // A package manager may have stopped the unit since its status was last read.
+        let status = ClientFiles::of(checked.instance).status();
+        let is_starting_again = status.is_some_and(|status| status.readiness == Readiness::Starting);
+        let mut starting = self.lock();
+        if is_starting_again || starting.contains_key(&checked.instance) {
+            starting.insert(checked.instance, true);
+            checked.starting = true;
         }
         checked
     }

@@ -1,4 +1,4 @@
-//! Maintenance mode.
+//! Planned work: maintenance mode, package upgrades, and the stop of the whole cluster.
 
 templates! {
     5100 CLUSTER "the cluster"
@@ -16,4 +16,5 @@ templates! {
     5110 OF_WORKLOAD "{0} is in maintenance for another {1}, set by {2}: it isn't restarted or failed over. \
         `holdfast maintenance off {0}` ends it."
     5111 UNIT_STOPPED "{0} was stopped during maintenance"
+    5112 STOPPED_BY_PACKAGE "{0} was stopped during a package upgrade, and waits for the package manager"
 }

@@ -559,6 +559,7 @@ impl Client {
             files: Some(lease.files()),
             permission: lease.permission.clone(),
             adopt: lease.adopt,
+            is_service: true,
             bus: None,
         };
         let client = Command::new(crate::PROGRAM)

@@ -38,6 +38,7 @@ impl Runtime for UnitSpec {
                 pauses: guard.pauses_without().map(|_| guard.instance),
             },
             adopt: units::may_adopt(spec) && !host.has_new_files,
+            is_service: spec.is_service(),
             bus: None,
         };
         let text = serde_json::to_string(&settings).map_err(|error| error.to_string())?;
