@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Turn {
-    /// The other voters keep a majority, or no host stays that could run workloads.
+    /// The other voters keep a majority, no host stays that could run workloads, or the cluster is stopped.
     Go,
     /// It is one of two voters. Once it is drained, it gives its vote up.
     GiveUpVote,
@@ -42,7 +42,7 @@ pub fn turn(ledger: &Ledger, voters: &Groups, me: NodeId, is_heard: impl Fn(Node
     let stays = |(id, node): (&NodeId, &Node)| {
         *id != me && node.state == NodeState::Alive && node.profile.role == Role::Member && !node.stops
     };
-    if is_majority(voters, is_present) || !ledger.nodes.iter().any(stays) {
+    if is_majority(voters, is_present) || !ledger.nodes.iter().any(stays) || ledger.is_cluster_stopped() {
         return Turn::Go;
     }
     match smallest {

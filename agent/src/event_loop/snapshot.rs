@@ -137,8 +137,10 @@ impl SnapshotPublisher {
             mismatches: context.mismatches.borrow().clone(),
             not_serving: Arc::new(instances.host().not_serving()),
         });
-        // A node that never joined a cluster can't be cut off from it.
-        if next.cluster.is_some() {
+        // A node that never joined a cluster can't be cut off from it. A stopped cluster loses its leader by plan.
+        let is_planned =
+            next.leader.is_none() && context.replica.read(|ledger| ledger.cluster_stop.is_some());
+        if next.cluster.is_some() && !is_planned {
             self.last_resort.update(
                 now,
                 clock::wall(),

@@ -65,8 +65,10 @@ impl HostStop {
     pub async fn run(self) {
         let began = Instant::now();
         // What ends from now on can't start here again. So it moves without a snapshot before its stop, and waits for
-        // this host if the last one fails.
-        if self.replica.read(|ledger| ledger.may_use(Feature::AnnouncedShutdown))
+        // this host if the last one fails. A stopped cluster has nothing to move, and may have no leader any more.
+        if self
+            .replica
+            .read(|ledger| ledger.may_use(Feature::AnnouncedShutdown) && !ledger.is_cluster_stopped())
             && !matches!(timeout(DRAIN_WRITTEN_WITHIN, self.announce()).await, Ok(Ok(())))
         {
             tracing::warn!("the cluster doesn't know that this host stops");

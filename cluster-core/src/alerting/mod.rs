@@ -174,6 +174,12 @@ impl Alerting {
         changes.extend(self.user_rules.step(now, view, &firing, &mut warnings));
         effects.extend(warnings.into_iter().map(Effect::Warn));
         changes.extend(self.expiry.step(now, wall, view.ledger));
+        if view.ledger.cluster_stop.is_some() {
+            // Workloads and hosts are expected to be down. What is still wrong after the start is raised then.
+            changes.retain(
+                |(_, body)| !matches!(body, Body::AlertRaised { name, .. } if !rules::RAISED_WHILE_STOPPED.contains(&name.as_str())),
+            );
+        }
         let raising = changes.iter().any(|(_, body)| !matches!(body, Body::AlertEnded { .. }));
         let mut room = if raising { view.ledger.room_for_alerts() } else { 0 };
         for (key, mut body) in changes {

@@ -66,6 +66,10 @@ pub const QUARANTINED_FOR: Duration = Duration::from_mins(1);
 /// The name of the alert about an instance that takes long to stop.
 pub const SLOW_STOP: &str = "SlowStop";
 
+/// The alerts that the stop of the whole cluster doesn't explain.
+pub(super) const RAISED_WHILE_STOPPED: [&str; 5] =
+    [SLOW_STOP, "DiskFilling", "CertificateExpiring", "ChannelFailing", "RecipientRefused"];
+
 /// The alerts of these rules. Other alerts in the ledger aren't changed.
 pub const BUILT_IN: [&str; 41] = [
     "NodeDead",

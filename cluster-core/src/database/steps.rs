@@ -57,6 +57,13 @@ impl Database<'_> {
         if self.workload.desired() == 0 {
             return Vec::new();
         }
+        if self.ledger.cluster_stop.is_some() {
+            // The last writes of the services may need another confirming standby. All else waits for the start.
+            let reached = self
+                .leading()
+                .filter(|(primary, _)| !primary.steps_down && self.is_reached(live, primary.node));
+            return Vec::from_iter(reached.and_then(|_| self.confirmation()));
+        }
         let mut steps: Vec<Step> =
             self.workload.slots.iter().filter_map(|(index, slot)| self.release(*index, slot)).collect();
         if let Some(upgrade) = self.roles.upgrade.as_ref().filter(|_| self.upgrade_advance().is_some()) {
@@ -140,7 +147,12 @@ impl Database<'_> {
 
     /// The last primary, if it has stopped in order, and all servers were placed again since.
     fn resuming_primary(&self) -> Option<NodeId> {
-        let old = self.roles.primary.as_ref().filter(|old| old.stopped_at.is_some() && !old.steps_down)?;
+        // The primary of a volume reports no last position. Its servers are stopped only with the cluster.
+        let volume_stop = self.workload.pauses.last().filter(|_| self.workload.spec.is_volume());
+        let has_stopped = |old: &Primary| {
+            old.stopped_at.is_some() || volume_stop.is_some_and(|pause| pause.from >= old.since)
+        };
+        let old = self.roles.primary.as_ref().filter(|old| has_stopped(old) && !old.steps_down)?;
         self.servers().all(|server| server.placement.generation > old.generation).then_some(old.node)
     }
 

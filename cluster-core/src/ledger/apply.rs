@@ -100,6 +100,7 @@ impl Ledger {
     }
 
     fn dispatch(&mut self, entry: &Entry<'_>, body: &Body) -> Outcome {
+        self.check_cluster_runs_for(body)?;
         match body {
             Body::Founded { cluster, name, settings } => self.founded(entry, *cluster, name, settings),
             Body::LeaderElected { node } => self.leader_elected(entry, *node),
@@ -215,6 +216,9 @@ impl Ledger {
             Body::MaintenanceEnded { workload, expired } => {
                 self.maintenance_ended(entry, workload.as_deref(), *expired)
             }
+            Body::ClusterStopOrdered => self.cluster_stop_ordered(entry),
+            Body::ClusterStopAdvanced => self.cluster_stop_advanced(entry),
+            Body::ClusterStarted => self.cluster_started(entry),
 
             Body::AlertingApplied { config, link_key } => {
                 self.alerting_applied(entry, config, link_key.as_ref())

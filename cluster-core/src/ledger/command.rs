@@ -475,6 +475,11 @@ pub enum Body {
         /// Set by the leader: the time at which it has expired. It may have been prolonged meanwhile.
         expired: Option<WallTime>,
     },
+    /// Begins to stop all workloads, for a planned power cut.
+    ClusterStopOrdered,
+    /// Stops the workloads whose turn has come.
+    ClusterStopAdvanced,
+    ClusterStarted,
 
     AlertingApplied {
         config: Box<AlertingConfig>,

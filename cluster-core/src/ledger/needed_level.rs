@@ -48,7 +48,10 @@ impl Body {
             | Self::AlertPosted { runbook: Some(_), .. } => 2,
 
             // The level that added each kind of entry.
-            Self::DataFound { .. } => 5,
+            Self::DataFound { .. }
+            | Self::ClusterStopOrdered
+            | Self::ClusterStopAdvanced
+            | Self::ClusterStarted => 5,
             Self::SecretChanged(_)
             | Self::HostExamined { .. }
             | Self::MajorityRestored { .. }

@@ -56,6 +56,7 @@ impl Body {
             | Self::UpdateFinished { .. }
             | Self::PreparationOrdered { .. }
             | Self::RunDue { .. }
+            | Self::ClusterStopAdvanced
             | Self::RunFailed { .. }
             | Self::InstanceKept { .. }
             | Self::ReloadOrdered { .. }
@@ -84,6 +85,8 @@ impl Body {
             | Self::WorkloadReloaded { .. }
             | Self::MaintenanceBegun { .. }
             | Self::MaintenanceEnded { .. }
+            | Self::ClusterStopOrdered
+            | Self::ClusterStarted
             | Self::ActionRecorded { .. }
             | Self::WorkloadsApplied { .. }
             | Self::WorkloadStopped { .. }

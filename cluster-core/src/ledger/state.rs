@@ -130,6 +130,9 @@ pub struct Ledger {
     /// The volumes that were deleted, given back or replaced. Newest last. From feature level 5 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ended_volumes: VecDeque<super::Lineage>,
+    /// Set from `cluster stop` until `cluster start`. From feature level 5 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub cluster_stop: Option<super::ClusterStop>,
 }
 
 /// One use of `raft recover`, for nodes that come back with the cluster id from before it.

@@ -234,6 +234,8 @@ enum Key {
     Role(String, (u8, u64)),
     Switch(String),
     EndMaintenance(Option<String>),
+    /// The round of the cluster's stop that follows this many stopped workloads.
+    AdvanceStop(usize),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -307,6 +309,7 @@ impl Recovery {
             round.propose(Key::Run(name), body);
         }
         round.expire_maintenance();
+        round.advance_cluster_stop();
         round.decide_databases();
         round.decide_volumes();
         round.open_node_failures();
@@ -434,7 +437,20 @@ impl Round<'_, '_> {
         left.is_zero()
     }
 
+    fn advance_cluster_stop(&mut self) {
+        let ledger = self.view.ledger;
+        if let Some(stop) = &ledger.cluster_stop
+            && ledger.can_cluster_stop_advance()
+        {
+            self.propose(Key::AdvanceStop(stop.workloads.len()), Body::ClusterStopAdvanced);
+        }
+    }
+
     fn open_node_failures(&mut self) {
+        // A host has failed only if it is still missing when the cluster is started.
+        if self.view.ledger.cluster_stop.is_some() {
+            return;
+        }
         for (id, node) in &self.view.ledger.nodes {
             if node.death.is_some() && node.failure.is_none() {
                 let subject = Subject::Node(*id);

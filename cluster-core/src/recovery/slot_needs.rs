@@ -157,6 +157,9 @@ pub fn may_need_something(ledger: &Ledger) -> BTreeMap<&str, &Workload> {
 
 #[must_use]
 pub fn need(ledger: &Ledger, workload: &Workload, index: u32) -> Need {
+    if ledger.cluster_stop.is_some() {
+        return Need::Nothing;
+    }
     let Some(slot) = workload.slots.get(&index) else {
         return if workload.wants(index) { Need::Place } else { Need::Nothing };
     };

@@ -10,6 +10,7 @@ use crate::{
 impl Round<'_, '_> {
     pub(super) fn decide_volumes(&mut self) {
         for volume in Volume::all(self.view.ledger)
+            .filter(|volume| volume.copies.ledger.cluster_stop.is_none())
             .filter(|volume| volume.copies.roles.switch.is_none() && !volume.copies.is_in_maintenance())
         {
             if let Some(to) = volume.wanted_switch().or_else(|| standby_with_room(&volume)) {

@@ -2,7 +2,7 @@
 
 use super::{
     access::{self, ca, cert, token, web},
-    alert, analyze, availability, backup, data, doctor,
+    alert, analyze, availability, backup, cluster, data, doctor,
     drill::{self, simulate},
     error::CliError,
     events, export, failure, fencing, maintenance,
@@ -54,6 +54,9 @@ client_commands! {
     /// Suspend restarts and failovers while you work on a service by hand
     #[command(subcommand, arg_required_else_help = true)]
     Maintenance(maintenance::MaintenanceCommand) => maintenance::run,
+    /// Stop and start the whole cluster, for a planned power cut
+    #[command(subcommand, arg_required_else_help = true)]
+    Cluster(cluster::ClusterCommand) => cluster::run,
     /// Snapshots of workloads' data
     #[command(subcommand, arg_required_else_help = true)]
     Backup(backup::BackupCommand) => backup::run,

@@ -11,6 +11,7 @@ pub mod args;
 mod availability;
 mod backup;
 pub mod client;
+mod cluster;
 mod commands;
 mod completions;
 pub mod confirm;

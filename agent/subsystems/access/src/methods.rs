@@ -57,6 +57,8 @@ const METHODS: &[(&str, &[(&str, Needs)])] = &[
             ("GetNode", Needs::Role(Viewer)),
             ("DrainNode", Needs::Role(Operator)),
             ("UndrainNode", Needs::Role(Operator)),
+            ("StopCluster", Needs::Role(Operator)),
+            ("StartCluster", Needs::Role(Operator)),
             ("RemoveNode", Needs::Role(Admin)),
             // A wrong confirmation lets a singleton run twice.
             ("ConfirmNodeOff", Needs::Role(Admin)),

@@ -85,6 +85,7 @@ impl Ledger {
         match node.death.take() {
             // The node had already lost its lease. That loss is recorded, and the failure waits for that epoch.
             Some(before) => record.epoch = before.epoch,
+            None if self.cluster_stop.is_some() => {}
             None => record_loss(node, entry.now),
         }
         node.state = NodeState::Dead;
@@ -144,7 +145,9 @@ impl Ledger {
         self.require_fence(id, &record);
         if let Some(node) = self.nodes.get_mut(&id) {
             node.death = Some(record);
-            record_loss(node, entry.now);
+            if self.cluster_stop.is_none() {
+                record_loss(node, entry.now);
+            }
         }
         Ok(Reply::Done)
     }

@@ -57,6 +57,10 @@ impl Ledger {
             }
             let (name, mut workload) = (name.clone(), workload.clone());
             workload.leave_cluster(saved_at, now);
+            // The new cluster isn't stopped, so `cluster start` wouldn't start this workload.
+            if self.cluster_stop.as_ref().is_some_and(|stop| stop.workloads.contains(&name)) {
+                workload.lift_stop(now);
+            }
             let versions = core::mem::take(&mut workload.versions);
             let (earlier, current): (Vec<Version>, _) =
                 versions.into_iter().partition(|version| version.spec.is_some());

@@ -70,6 +70,9 @@ pub(super) enum RandomCommand {
         keep: bool,
         priority: u8,
     },
+    StopCluster,
+    AdvanceClusterStop,
+    StartCluster,
     Stop {
         name: &'static str,
     },
@@ -224,6 +227,11 @@ pub(super) fn random_command() -> impl Strategy<Value = RandomCommand> {
         3 => (vec(name(), 1..3), kind, 0u32..4, any::<bool>(), 0u8..3).prop_map(
             |(names, kind, replicas, keep, priority)| RandomCommand::Apply { names, kind, replicas, keep, priority }
         ),
+        1 => prop_oneof![
+            Just(RandomCommand::StopCluster),
+            Just(RandomCommand::AdvanceClusterStop),
+            Just(RandomCommand::StartCluster),
+        ],
         1 => name().prop_map(|name| RandomCommand::Stop { name }),
         1 => (name(), 0u64..9).prop_map(|(name, generation)| RandomCommand::RestartInstance { name, generation }),
         1 => name().prop_map(|name| RandomCommand::Reload { name }),
@@ -337,6 +345,9 @@ pub(super) fn proposal(ledger: &Ledger, random_command: &RandomCommand) -> Body 
             };
             Body::WorkloadsApplied { specs: names.iter().map(spec).collect(), if_version: None }
         }
+        RandomCommand::StopCluster => Body::ClusterStopOrdered,
+        RandomCommand::AdvanceClusterStop => Body::ClusterStopAdvanced,
+        RandomCommand::StartCluster => Body::ClusterStarted,
         RandomCommand::Stop { name } => Body::WorkloadStopped { name: (*name).to_owned() },
         RandomCommand::RestartInstance { name, generation } => {
             Body::InstanceRestartOrdered { name: (*name).to_owned(), generation: Generation(*generation) }

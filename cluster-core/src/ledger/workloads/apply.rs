@@ -220,9 +220,14 @@ impl Ledger {
         known.ok_or_else(|| reject(RejectionReason::NotFound, rejections::NO_WORKLOAD.with(&[&name])))
     }
 
-    /// Stops a workload. Its placements stay until their nodes confirm that the instances have ended.
     pub(in crate::ledger) fn workload_stopped(&mut self, entry: &Entry<'_>, name: &str) -> Outcome {
         self.check_not_volume(name)?;
+        self.exclude_from_cluster_start(name);
+        self.stop_workload(entry, name)
+    }
+
+    /// Stops a workload. Its placements stay until their nodes confirm that the instances have ended.
+    pub(in crate::ledger) fn stop_workload(&mut self, entry: &Entry<'_>, name: &str) -> Outcome {
         let ends = self.has(Feature::EvictionAtStop);
         let workload = self.workload_mut(name)?;
         if workload.stopped {
@@ -251,11 +256,8 @@ impl Ledger {
             }
             return Ok(Reply::Done);
         }
-        workload.stopped = false;
+        workload.lift_stop(entry.now);
         workload.version = entry.id;
-        if let Some(pause) = workload.pauses.last_mut() {
-            pause.to = Some(entry.now);
-        }
         if ordered_at.is_some() {
             workload.scheduled_through = entry.now;
             workload.update.iter_mut().for_each(|update| update.since = entry.now);
@@ -321,6 +323,7 @@ impl Ledger {
 
     /// Stops the instances. `remove_free_slots` removes the workload after the last one.
     pub(in crate::ledger) fn mark_deleted(&mut self, entry: &Entry<'_>, name: &str) {
+        self.exclude_from_cluster_start(name);
         let ends = self.has(Feature::EvictionAtStop);
         let Some(workload) = self.workloads.get_mut(name) else { return };
         workload.deleted = true;
@@ -339,6 +342,15 @@ impl Ledger {
         }
         self.roles_mut(name).into_iter().for_each(|roles| roles.outages.end(entry.now));
         self.remove_safe_revocations();
+    }
+}
+
+impl Workload {
+    pub(in crate::ledger) fn lift_stop(&mut self, now: WallTime) {
+        self.stopped = false;
+        if let Some(pause) = self.pauses.last_mut() {
+            pause.to = Some(now);
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod again;
 mod away;
+mod cluster_stop;
 mod consent;
 mod cost;
 mod daemons;

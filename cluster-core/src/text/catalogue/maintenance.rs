@@ -17,4 +17,11 @@ templates! {
         `holdfast maintenance off {0}` ends it."
     5111 UNIT_STOPPED "{0} was stopped during maintenance"
     5112 STOPPED_BY_PACKAGE "{0} was stopped during a package upgrade, and waits for the package manager"
+    5113 CLUSTER_STOP_ORDERED "the cluster was told to stop"
+    5114 CLUSTER_STARTED "the cluster was started"
+    5115 REFUSED_WHILE_STOPPED "the cluster is stopped; `holdfast cluster start` starts it"
+    5116 CLUSTER_IS_STOPPED "The cluster is stopped, as {0} has ordered, and its hosts can be shut down. \
+        `holdfast cluster start` starts it."
+    5117 CLUSTER_IS_STOPPING "The cluster is being stopped, as {0} has ordered; still running: {1}. \
+        `holdfast cluster start` starts it again."
 }

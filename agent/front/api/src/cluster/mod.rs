@@ -117,6 +117,34 @@ impl ClusterService for ClusterApi {
         self.0.change(request, forward, handle).await
     }
 
+    async fn stop_cluster(
+        &self,
+        request: Request<v1::StopClusterRequest>,
+    ) -> Result<Response<v1::StopClusterResponse>, Status> {
+        self.0.check_upgraded(&Body::ClusterStopOrdered)?;
+        let handle = async |call: Call, _: v1::StopClusterRequest| {
+            let action = self.0.action(&call, |ledger| update_unless(ledger.cluster_stop.is_some()));
+            self.0.write(&call, || Ok(Body::ClusterStopOrdered)).await?;
+            Ok(v1::StopClusterResponse { action })
+        };
+        let forward = |channel, request| async move { at(channel).stop_cluster(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
+    async fn start_cluster(
+        &self,
+        request: Request<v1::StartClusterRequest>,
+    ) -> Result<Response<v1::StartClusterResponse>, Status> {
+        self.0.check_upgraded(&Body::ClusterStarted)?;
+        let handle = async |call: Call, _: v1::StartClusterRequest| {
+            let action = self.0.action(&call, |ledger| update_unless(ledger.cluster_stop.is_none()));
+            self.0.write(&call, || Ok(Body::ClusterStarted)).await?;
+            Ok(v1::StartClusterResponse { action })
+        };
+        let forward = |channel, request| async move { at(channel).start_cluster(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
     async fn remove_node(
         &self,
         request: Request<v1::RemoveNodeRequest>,

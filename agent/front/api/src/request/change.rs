@@ -53,7 +53,8 @@ changes! {
         ReplaceAuthorityRequest RestartWorkloadRequest RestoreWorkloadRequest RollbackWorkloadRequest
         StartWorkloadRequest StopWorkloadRequest TakeOverSnapshotsRequest UnacknowledgeFailureRequest
         UndrainNodeRequest SwitchPrimaryRequest RebuildStandbyRequest PromoteStandbyRequest MaintainDatabaseRequest VerifyDataRequest
-        ChooseDataRequest ReloadWorkloadRequest SetMaintenanceRequest DeleteSecretRequest;
+        ChooseDataRequest ReloadWorkloadRequest SetMaintenanceRequest DeleteSecretRequest StopClusterRequest
+        StartClusterRequest;
 }
 
 impl ChangeRequest for v1::SetSecretRequest {

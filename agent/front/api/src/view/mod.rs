@@ -8,6 +8,7 @@ pub(crate) mod answer_size;
 mod availability;
 mod away;
 mod checks;
+mod cluster_stop;
 mod data;
 mod databases;
 mod events;

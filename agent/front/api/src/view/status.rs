@@ -111,6 +111,7 @@ impl ApiView<'_> {
             open_failures: count(self.ledger.unended_failures().count()),
             alerts_firing: count(self.alerts_firing()),
             notifications_failed: count(self.notifications_failed().len()),
+            stop: self.cluster_stop(),
             maintenance_until: self
                 .ledger
                 .maintenance
@@ -139,6 +140,7 @@ impl ApiView<'_> {
         let mismatch = if self.live.leader.is_some() { v1::Health::Degraded } else { v1::Health::Critical };
         self.live.mismatches.iter().for_each(|sentence| verdict.add(mismatch, sentence.clone()));
         self.check_leader(&mut verdict);
+        self.check_cluster_stop(&mut verdict);
         self.check_voters(&mut verdict);
         self.check_maintenance(&mut verdict);
         self.check_workloads(workloads, &mut verdict);

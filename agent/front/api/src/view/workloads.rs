@@ -113,6 +113,7 @@ impl ApiView<'_> {
             instances,
             version: workload.version,
             stopped: workload.stopped,
+            cluster_stopped: self.ledger.cluster_stop.is_some(),
             deleted: workload.deleted,
             away: self.away_instances(name),
             addresses: self.addresses(workload),

@@ -114,7 +114,10 @@ impl WorkloadService for WorkloadApi {
         let handle = async |call: Call, message: v1::StopWorkloadRequest| {
             let v1::StopWorkloadRequest { name, accept_loss } = message;
             let action = self.0.action(&call, |ledger| {
-                update_unless(!accept_loss && ledger.workloads.get(&name).is_some_and(|known| known.stopped))
+                let is_stopped = ledger.workloads.get(&name).is_some_and(|known| known.stopped);
+                let starts_with_cluster =
+                    ledger.cluster_stop.as_ref().is_some_and(|stop| stop.workloads.contains(&name));
+                update_unless(!accept_loss && is_stopped && !starts_with_cluster)
             });
             self.accept_loss(&call, &name, None, accept_loss).await?;
             self.write_command(&call, &name, Body::WorkloadStopped { name: name.clone() }).await?;
@@ -133,11 +136,17 @@ impl WorkloadService for WorkloadApi {
             let action = self.0.action(&call, |ledger| {
                 update_unless(!accept_loss && ledger.workloads.get(&name).is_some_and(is_started))
             });
+            let start = Body::WorkloadStarted { name: name.clone() };
             if accept_loss {
+                // A start that is refused must not give up any data.
+                self.0
+                    .backend
+                    .read(|ledger| ledger.check_cluster_runs_for(&start))
+                    .map_err(|why| errors::rejection(&why))?;
                 lineage::accept_loss(&self.0, &call, &name, 1).await?;
             }
             self.accept_loss(&call, &name, None, accept_loss).await?;
-            self.write_command(&call, &name, Body::WorkloadStarted { name: name.clone() }).await?;
+            self.write_command(&call, &name, start).await?;
             Ok(v1::StartWorkloadResponse { workload: Some(self.show(&name)?), action })
         };
         let forward = |channel, request| async move { at(channel).start_workload(request).await };

@@ -68,7 +68,11 @@ pub fn add_warnings(ledger: &Ledger, planned: &mut [v1::PlannedChange]) {
     for change in planned {
         let Some(workload) = ledger.workloads.get(&change.workload) else { continue };
         change.stopped = workload.stopped;
-        if workload.stopped {
+        if ledger.cluster_stop.is_some() {
+            change
+                .notes
+                .push("the cluster is stopped, so nothing runs before `holdfast cluster start`".into());
+        } else if workload.stopped {
             let name = &change.workload;
             change
                 .notes

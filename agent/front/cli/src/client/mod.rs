@@ -278,6 +278,8 @@ impl CliClient {
     changes! {
         drain_node(DrainNodeRequest) -> DrainNodeResponse by ClusterServiceClient within REQUEST_LIMIT;
         undrain_node(UndrainNodeRequest) -> UndrainNodeResponse by ClusterServiceClient within REQUEST_LIMIT;
+        stop_cluster(StopClusterRequest) -> StopClusterResponse by ClusterServiceClient within REQUEST_LIMIT;
+        start_cluster(StartClusterRequest) -> StartClusterResponse by ClusterServiceClient within REQUEST_LIMIT;
         remove_node(RemoveNodeRequest) -> RemoveNodeResponse by ClusterServiceClient within REQUEST_LIMIT;
         confirm_node_off(ConfirmNodeOffRequest) -> ConfirmNodeOffResponse by ClusterServiceClient within REQUEST_LIMIT;
         apply_workloads(ApplyWorkloadsRequest) -> ApplyWorkloadsResponse by WorkloadServiceClient within REQUEST_LIMIT;

@@ -21,9 +21,9 @@ pub(super) mod show;
 mod spec_text;
 pub(super) mod state;
 mod steady;
-mod stop;
+pub(super) mod stop;
 mod volume;
-mod wait;
+pub(super) mod wait;
 mod warnings;
 
 use super::{

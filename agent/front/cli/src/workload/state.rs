@@ -49,6 +49,9 @@ pub fn started(workload: &Workload, nodes: &[Node]) -> String {
 /// Says that the workload is stopped, and how to start it.
 pub fn stopped(workload: &Workload) -> String {
     let name = or_dash(&workload.name);
+    if workload.cluster_stopped {
+        return format!("{name} can't run until `holdfast cluster start`, because the cluster is stopped");
+    }
     format!("{name} is stopped, and stays stopped until `holdfast workload start {name}`")
 }
 

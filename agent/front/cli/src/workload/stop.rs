@@ -63,10 +63,7 @@ pub async fn stop(session: &Session, client: &CliClient, args: StopArgs) -> Resu
         (false, _) => format!("{} will stop, and stays stopped.\n", or_dash(&w.name)),
     };
     session.changed(&workload, action, text)?;
-    let killed = records::KILLED_AT_STOP.text();
-    for instance in workload.instances.iter().filter(|i| facts::detail(i).has(records::KILLED_AT_STOP)) {
-        eprintln!("holdfast: instance {} was {killed}; see recovery.stop_timeout", instance.index);
-    }
+    warn_of_kills(&workload);
     if !unreachable.is_empty() {
         let what = format!(
             "{} may still be running: {}; holdfast workload show {0} shows when it has ended",
@@ -78,6 +75,14 @@ pub async fn stop(session: &Session, client: &CliClient, args: StopArgs) -> Resu
     match unsaved(&workload) {
         Some(what) if !no_wait && !accept_loss => Err(CliError::Failed(what)),
         _ => Ok(0),
+    }
+}
+
+/// Names the instances that didn't stop in time.
+pub fn warn_of_kills(workload: &Workload) {
+    let (name, killed) = (or_dash(&workload.name), records::KILLED_AT_STOP.text());
+    for instance in workload.instances.iter().filter(|i| facts::detail(i).has(records::KILLED_AT_STOP)) {
+        eprintln!("holdfast: instance {} was {killed}; see recovery.stop_timeout of {name}", instance.index);
     }
 }
 
@@ -125,7 +130,7 @@ pub(super) async fn wait_until_ended(
 }
 
 /// Waits until the cluster knows that the last snapshots have all data, or for a short while.
-async fn wait_until_saved(client: &CliClient, mut workload: Workload) -> Result<Workload, CliError> {
+pub async fn wait_until_saved(client: &CliClient, mut workload: Workload) -> Result<Workload, CliError> {
     let began = Instant::now();
     while workload.stopped && !is_saved(&workload) && began.elapsed() < SAVED_WITHIN {
         tokio::time::sleep(POLL).await;
@@ -139,7 +144,7 @@ fn is_saved(workload: &Workload) -> bool {
 }
 
 /// Where the newest data is, if the last snapshot of a stopped instance failed.
-fn unsaved(workload: &Workload) -> Option<String> {
+pub fn unsaved(workload: &Workload) -> Option<String> {
     let name = or_dash(&workload.name);
     let instances = workload.instances.iter().filter(|instance| instance.node.is_none());
     let mut unsaved = instances.filter_map(|i| i.newest_data.as_ref().zip(i.backup_error.as_ref()));

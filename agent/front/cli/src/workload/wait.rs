@@ -58,6 +58,9 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
         if let Some(error) = failed_job(&workload, change.version) {
             return Err(progress.explain(client, error).await);
         }
+        if workload.cluster_stopped {
+            return Err(CliError::Failed(state::stopped(&workload)));
+        }
         if let Some(what) = state::interruption(&workload).filter(|_| was_started || workload.deleted) {
             return Err(CliError::Failed(format!("{name} {what}")));
         }

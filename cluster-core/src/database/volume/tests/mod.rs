@@ -1,5 +1,6 @@
 //! Tests how a service and its volume follow each other. The leader and the ledger are real, and the servers are played.
 
+mod cluster_stop;
 mod damage;
 mod first_start;
 mod level_4;
