@@ -1,7 +1,7 @@
 //! The condition of nodes, workloads and failures in one word, with a tone: good, warn, bad, or off for what is planned.
 
 pub use holdfast_proto::Tone;
-use holdfast_proto::v1::{self, CheckState, Failure, FailureState};
+use holdfast_proto::v1::{self, CheckState, Failure, FailureState, ProtectionState};
 use minijinja::{Value, context};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +42,17 @@ impl Condition {
     pub const fn of(condition: v1::Condition) -> Self {
         let (word, tone) = condition.word_and_tone();
         Self { tone, word }
+    }
+
+    /// Whether the workload would survive the loss of a host.
+    pub fn of_protection(workload: &v1::Workload) -> Self {
+        match workload.protection.as_ref().map(v1::Protection::state).unwrap_or_default() {
+            ProtectionState::Protected => word("protected", Tone::Good),
+            ProtectionState::AtRisk => word("at risk", Tone::Bad),
+            ProtectionState::Suspended => word("suspended", Tone::Warn),
+            ProtectionState::None => word("unprotected", Tone::Off),
+            ProtectionState::Unspecified => UNKNOWN,
+        }
     }
 
     pub fn of_check(state: CheckState) -> Self {

@@ -16,7 +16,10 @@ pub fn time(time: Option<&str>) -> String {
 
 /// A time as the JSON of the API has it, from milliseconds since 1970.
 pub fn of_milliseconds(ms: u64) -> Option<String> {
-    let timestamp = holdfast_proto::timestamp(ms);
+    of_timestamp(&holdfast_proto::timestamp(ms))
+}
+
+pub fn of_timestamp(timestamp: &prost_types::Timestamp) -> Option<String> {
     holdfast_json::time(timestamp.seconds, timestamp.nanos)
 }
 

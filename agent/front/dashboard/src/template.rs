@@ -13,7 +13,7 @@ macro_rules! templates {
 }
 
 const TEMPLATES: &[(&str, &str)] = templates! {
-    "base.html" "parts.html"
+    "base.html" "parts.html" "grid.html"
     "overview.html" "nodes.html" "node.html" "workloads.html" "workload.html" "failures.html" "failure.html"
     "alerts.html" "silences.html" "availability.html" "events.html" "login.html" "message.html" "link.html"
 };

@@ -6,11 +6,13 @@ mod availability;
 mod done;
 mod events;
 mod failures;
+mod grid;
 mod link;
 mod list;
 mod next_step;
 mod nodes;
 mod overview;
+mod standings;
 mod workloads;
 
 pub use access::{Message, form_page, login, message};
@@ -19,10 +21,12 @@ pub use availability::{Days, Period, availability};
 pub use done::{Done, Notice, done};
 pub use events::{ALERT_LABELS, ALERT_RUNBOOK, ALERT_SUBJECT, events, finds_event, repeat_key};
 pub use failures::{FailureFilter, failure, failures};
+pub use grid::Grid;
 pub use link::{LINK_STYLE, LinkPage, link};
 pub use list::{FEW_ROWS, Page, ROWS, Search};
 pub use nodes::{NodePage, node, nodes};
 pub use overview::overview;
+pub use standings::Standings;
 pub use workloads::{WorkloadPage, workload, workloads};
 
 use crate::{Language, condition::Condition, sentence};
@@ -75,5 +79,7 @@ fn paragraph(language: Language, sentences: &[String]) -> String {
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod tests_of_grid;
 #[cfg(test)]
 mod tests_of_lists;

@@ -82,11 +82,15 @@ pub(super) fn next_step<'a>(
         down.any(|(workload, _)| names(reason, &workload.name))
     };
     let is_in_headline = |reason: &Text| {
+        let mut at_risk =
+            workloads.iter().filter(|(workload, _)| Condition::of_protection(workload).tone == Tone::Bad);
         let nodes = nodes.iter().map(|(node, condition)| (&node.name, condition));
         let workloads = workloads.iter().map(|(workload, condition)| (&workload.name, condition));
         let mut troubled =
             nodes.chain(workloads).filter(|(_, condition)| matches!(condition.tone, Tone::Bad | Tone::Warn));
-        reason.has(status::CHANNEL_FAILING) || troubled.any(|(name, _)| names(reason, name))
+        reason.has(status::CHANNEL_FAILING)
+            || troubled.any(|(name, _)| names(reason, name))
+            || at_risk.any(|(workload, _)| names(reason, &workload.name))
     };
     failure
         .filter(is_outage)

@@ -3,14 +3,14 @@
 use super::{
     alerts::AttendedAlert,
     failure_row,
+    grid::Grid,
     next_step::{NextStep, next_step},
     paragraph,
-    workloads::kind,
 };
 use crate::{
     Frame, Language,
     condition::{Condition, Tone},
-    sentence,
+    format, sentence,
 };
 use holdfast_language::facts;
 use holdfast_proto::v1::{Failure, GetStatusResponse, Health, Node, Workload};
@@ -19,10 +19,6 @@ use std::collections::BTreeMap;
 
 /// The most nodes of a zone that are shown one by one. Of larger zones, only those that need attention are.
 const NODES: usize = 40;
-/// The most rows of each table.
-const ROWS: usize = 30;
-/// The most hosts of a workload that are named.
-const PLACES: usize = 4;
 
 /// `failures` and `alerts` are the most important ones of those that are open or fire. `left_out`: how many more alerts
 /// of each name fire.
@@ -30,20 +26,18 @@ const PLACES: usize = 4;
 pub fn overview(
     frame: &Frame<'_>,
     status: &GetStatusResponse,
+    grid: &Grid,
     failures: &[Failure],
     alerts: &[AttendedAlert],
     left_out: &BTreeMap<String, usize>,
 ) -> String {
     let nodes: Vec<(&Node, Condition)> =
         status.nodes.iter().map(|n| (n, Condition::of(n.assess()))).collect();
-    let mut workloads: Vec<(&Workload, Condition)> = status
+    let workloads: Vec<(&Workload, Condition)> = status
         .workloads
         .iter()
         .map(|w| (w, Condition::of(w.assess()).if_led(status.leader.is_some())))
         .collect();
-    workloads.sort_by_key(|(_, condition)| condition.tone);
-    let rows: Vec<Value> =
-        workloads.iter().take(ROWS).map(|(w, condition)| workload_row(w, *condition)).collect();
     let warnings = alerts.iter().filter(|alert| alert.needs_attention()).count() as u64;
     let alert_row = |(at, shown): (usize, &AttendedAlert)| {
         let name = &shown.alert.alert;
@@ -62,7 +56,8 @@ pub fn overview(
         drained => nodes.iter().filter(|(_, node)| ["drained", "draining"].contains(&node.word)).count(),
         zones => zones(&nodes),
         nodes => nodes.len(),
-        workloads => rows,
+        grid => grid.value(status),
+        maintenance_until => status.maintenance_until.as_ref().and_then(format::of_timestamp),
         workloads_all => workloads.len(),
         failures => failures.iter().map(failure_row).collect::<Value>(),
         failures_all => status.open_failures,
@@ -103,6 +98,10 @@ fn headline(
     let counted = |conditions: &mut dyn Iterator<Item = &Condition>, words: &[&str]| {
         conditions.filter(|condition| words.contains(&condition.word)).count() as u64
     };
+    let is_at_risk = |(workload, condition): &&(&Workload, Condition)| {
+        condition.tone != Tone::Bad && Condition::of_protection(workload).tone == Tone::Bad
+    };
+    let at_risk = workloads.iter().filter(is_at_risk).count() as u64;
     let nodes = |words: &[&str]| counted(&mut nodes.iter().map(|(_, condition)| condition), words);
     let workloads = |words: &[&str]| counted(&mut workloads.iter().map(|(_, condition)| condition), words);
     let (down, dead) = (workloads(&["down"]), nodes(&["dead"]));
@@ -117,6 +116,7 @@ fn headline(
             failing,
             language.count(failing, "{0} workload fails its checks.", "{0} workloads fail their checks."),
         ),
+        (at_risk, language.count(at_risk, "{0} workload is at risk.", "{0} workloads are at risk.")),
         (troubled, language.count(troubled, "{0} host has a problem.", "{0} hosts have a problem.")),
         (
             unsent,
@@ -161,25 +161,4 @@ fn zones(nodes: &[(&Node, Condition)]) -> Vec<Value> {
         context! { name, alive, all => nodes.len(), more => nodes.len() - shown.len(), nodes => shown }
     };
     zones.into_iter().map(zone).collect()
-}
-
-/// The number of running instances, as far as it is known.
-pub(super) fn running(workload: &Workload, condition: Condition) -> Value {
-    if condition.is_unknown() { Value::from("?") } else { Value::from(workload.steadily_running()) }
-}
-
-pub(super) fn workload_row(workload: &Workload, condition: Condition) -> Value {
-    let mut places: Vec<&str> = workload.instances.iter().filter_map(|i| i.node.as_deref()).collect();
-    places.sort_unstable();
-    places.dedup();
-    context! {
-        name => &workload.name,
-        kind => kind(workload),
-        desired => workload.desired,
-        keeps_failing => workload.instances.iter().any(|instance| instance.keeps_failing),
-        running => running(workload, condition),
-        condition => condition.value(),
-        more => places.len().saturating_sub(PLACES),
-        places => places.into_iter().take(PLACES).collect::<Value>(),
-    }
 }

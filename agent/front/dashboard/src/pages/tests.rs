@@ -165,7 +165,7 @@ pub(super) fn overview_of(
     failures: &[v1::Failure],
     alerts: &[AttendedAlert],
 ) -> String {
-    overview(frame, status, failures, alerts, &[].into())
+    overview(frame, status, &Grid::new(status, |_| Standings::default()), failures, alerts, &[].into())
 }
 
 fn every_page(language: Language) -> Vec<(&'static str, String)> {
@@ -214,6 +214,7 @@ fn every_page(language: Language) -> Vec<(&'static str, String)> {
     let lines = [MARKUP.to_owned()];
     let web = WorkloadPage {
         workload: &workloads_[0],
+        standings: &Standings::default(),
         failures: &failures_[1..],
         failure_count: 1,
         search: MARKUP,
@@ -276,6 +277,7 @@ fn a_workload_shows_where_its_name_and_its_addresses_lead() {
     db.addresses.push(held);
     let shown = WorkloadPage {
         workload: &db,
+        standings: &Standings::default(),
         failures: &[],
         failure_count: 0,
         search: "",
@@ -320,6 +322,7 @@ fn a_workload_shows_what_it_waits_for_and_what_is_missing() {
     }];
     let shown = WorkloadPage {
         workload: &db,
+        standings: &Standings::default(),
         failures: &[],
         failure_count: 0,
         search: "",
@@ -525,6 +528,7 @@ fn nothing_is_well_while_an_alert_fires() {
 fn page_of(workload: &v1::Workload, has_leader: bool) -> String {
     let page = WorkloadPage {
         workload,
+        standings: &Standings::default(),
         failures: &[],
         failure_count: 0,
         search: "",
@@ -639,6 +643,7 @@ fn the_next_run_is_shown_in_the_zone_of_the_schedule() {
         };
         let shown = WorkloadPage {
             workload: &job,
+            standings: &Standings::default(),
             failures: &[],
             failure_count: 0,
             search: "",

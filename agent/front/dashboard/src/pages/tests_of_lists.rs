@@ -54,6 +54,7 @@ fn the_worst_instances_and_checks_come_first() {
         let (failures, output) = (&[failure_of(1, "workload", "web")], Ok(""));
         let shown = WorkloadPage {
             workload: &web,
+            standings: &Standings::default(),
             failures,
             failure_count: 30,
             search,

@@ -2,10 +2,14 @@
 
 use super::{
     FEW_ROWS, Page, ROWS, Search, failure_row,
-    overview::{running, workload_row},
+    standings::{Room, Standings},
     value,
 };
-use crate::{Frame, condition::Condition, sentence};
+use crate::{
+    Frame,
+    condition::{Condition, Tone},
+    sentence,
+};
 use cluster_core::text::Text;
 use holdfast_language::facts;
 use holdfast_proto::v1::{
@@ -18,39 +22,98 @@ use std::collections::BTreeSet;
 const ANSWERS: usize = 20;
 /// A workload with more instances has a search for them.
 const SEARCH_FROM: usize = 10;
+/// The most hosts of a workload that the list names.
+const PLACES: usize = 4;
+const ROOM: Room = Room { names: 20, reasons: FEW_ROWS, notes: FEW_ROWS };
 
-pub(super) fn kind(workload: &Workload) -> Option<String> {
+fn kind(workload: &Workload) -> Option<String> {
     let kind = workload.kind();
     let name = kind.as_str_name().trim_start_matches("WORKLOAD_KIND_").to_lowercase();
     (kind != WorkloadKind::Unspecified).then_some(name)
+}
+
+/// The number of running instances, as far as it is known.
+fn running(workload: &Workload, condition: Condition) -> Value {
+    if condition.is_unknown() { Value::from("?") } else { Value::from(workload.steadily_running()) }
+}
+
+pub(super) fn workload_row(workload: &Workload, has_leader: bool) -> Value {
+    let condition = Condition::of(workload.assess()).if_led(has_leader);
+    let mut places: Vec<&str> = workload.instances.iter().filter_map(|i| i.node.as_deref()).collect();
+    places.sort_unstable();
+    places.dedup();
+    context! {
+        name => &workload.name,
+        kind => kind(workload),
+        desired => workload.desired,
+        keeps_failing => workload.instances.iter().any(|instance| instance.keeps_failing),
+        running => running(workload, condition),
+        condition => condition.value(),
+        protection => Condition::of_protection(workload).if_led(has_leader).value(),
+        more => places.len().saturating_sub(PLACES),
+        places => places.into_iter().take(PLACES).collect::<Value>(),
+    }
+}
+
+/// The order of workloads in the list and in the grid.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Urgency {
+    Down,
+    AtRisk,
+    Impaired,
+    Suspended,
+    HasNotes,
+    Healthy,
+    Off,
+}
+
+pub(super) fn urgency(workload: &Workload, has_leader: bool) -> Urgency {
+    let condition = Condition::of(workload.assess()).if_led(has_leader);
+    let has_notes = workload.protection.as_ref().is_some_and(|protection| !protection.notes.is_empty());
+    let has_address_problem = workload.addresses.iter().any(|address| !address.problems.is_empty());
+    match (condition.tone, Condition::of_protection(workload).tone) {
+        (Tone::Bad, _) => Urgency::Down,
+        (_, Tone::Bad) => Urgency::AtRisk,
+        (Tone::Warn, _) => Urgency::Impaired,
+        (Tone::Off, _) => Urgency::Off,
+        (Tone::Good, _) if has_address_problem || backups_fail(workload) => Urgency::Impaired,
+        (Tone::Good, Tone::Warn) => Urgency::Suspended,
+        (Tone::Good, _) if has_notes => Urgency::HasNotes,
+        (Tone::Good, _) => Urgency::Healthy,
+    }
+}
+
+pub(super) fn backups_fail(workload: &Workload) -> bool {
+    let archive = workload.database.as_ref().and_then(|database| database.archive.as_ref());
+    archive.is_some_and(|archive| archive.problem.is_some())
+        || workload.instances.iter().any(|instance| instance.backup_error.is_some())
 }
 
 /// `search` finds parts of names, kinds, states and hosts, in English and as the page shows them.
 #[must_use]
 pub fn workloads(frame: &Frame<'_>, workloads: &[Workload], search: &str) -> String {
     let wanted = Search::new(search);
-    let is_wanted = |(workload, condition): &(&Workload, Condition)| {
+    let is_wanted = |workload: &&Workload| {
+        let condition = Condition::of(workload.assess()).if_led(frame.has_leader);
+        let protection = Condition::of_protection(workload).if_led(frame.has_leader);
         let kind = kind(workload).unwrap_or_default();
         let places = workload.instances.iter().filter_map(|instance| instance.node.as_deref());
-        let shown = [condition.word, &kind].map(|word| frame.language.word(word));
-        let texts = [workload.name.as_str(), condition.word, &kind, &shown[0], &shown[1]];
-        let texts: Vec<&str> = texts.into_iter().chain(places).collect();
+        let words = [condition.word, protection.word, &kind];
+        let shown = words.map(|word| frame.language.word(word));
+        let mut texts = vec![workload.name.as_str()];
+        texts.extend(words.into_iter().chain(shown.iter().map(String::as_str)).chain(places));
         wanted.finds(&texts)
     };
-    let mut found: Vec<(&Workload, Condition)> = workloads
-        .iter()
-        .map(|workload| (workload, Condition::of(workload.assess()).if_led(frame.has_leader)))
-        .filter(is_wanted)
-        .collect();
-    found.sort_by_key(|(_, condition)| condition.tone);
-    let page =
-        Page::new(frame, found, ROWS).value(|(workload, condition)| workload_row(workload, *condition));
+    let mut found: Vec<&Workload> = workloads.iter().filter(is_wanted).collect();
+    found.sort_by_cached_key(|workload| urgency(workload, frame.has_leader));
+    let page = Page::new(frame, found, ROWS).value(|workload| workload_row(workload, frame.has_leader));
     let content = context! { page, search, all => workloads.len() };
     frame.render("workloads.html", content)
 }
 
 pub struct WorkloadPage<'a> {
     pub workload: &'a Workload,
+    pub standings: &'a Standings,
     /// The first failures of its instances, and the number of all.
     pub failures: &'a [Failure],
     pub failure_count: usize,
@@ -122,6 +185,8 @@ pub fn workload(frame: &Frame<'_>, shown: &WorkloadPage<'_>) -> String {
         condition => condition.value(),
         running => running(workload, condition),
         kind => kind(workload),
+        protection => Condition::of_protection(workload).if_led(frame.has_leader).value(),
+        standings => shown.standings.value(workload, ROOM),
         instances => Page::new(frame, instances, FEW_ROWS).value(instance),
         search => shown.search,
         has_search => workload.instances.len() > SEARCH_FROM || !shown.search.is_empty(),

@@ -1,6 +1,6 @@
 //! What pages show, read from this agent's copy of the ledger. Nothing here waits.
 
-use super::{alert_list, failure_list::worst_first};
+use super::{alert_list, failure_list::worst_first, standings::Hosts};
 use cluster_core::{
     availability::{By, uptime_by_day},
     ids::{FailureId, NodeId},
@@ -19,8 +19,8 @@ use holdfast_common::{clock, limits::LEDGER_BEHIND};
 use holdfast_dashboard::{
     Language,
     pages::{
-        ALERT_LABELS, ALERT_RUNBOOK, ALERT_SUBJECT, AttendedAlert, Days, ROWS, Search, finds_event,
-        repeat_key,
+        ALERT_LABELS, ALERT_RUNBOOK, ALERT_SUBJECT, AttendedAlert, Days, Grid, ROWS, Search, Standings,
+        finds_event, repeat_key,
     },
 };
 use holdfast_proto::v1;
@@ -82,6 +82,7 @@ impl OverviewCache {
 
 pub struct Overview {
     pub status: v1::GetStatusResponse,
+    pub grid: Grid,
     pub failures: Vec<v1::Failure>,
     pub alerts: Vec<AttendedAlert>,
     /// How many more alerts of each name fire.
@@ -95,8 +96,11 @@ pub fn overview(backend: &Backend) -> Overview {
     read(backend, |view| {
         let open = worst_first(view.ledger.unended_failures());
         let (alerts, left_out) = alert_list::summary(view, &silences, SUMMARY_ROWS);
+        let status = view.summary(is_current && view.live.leader.is_some());
+        let hosts = Hosts::new(view);
         Overview {
-            status: view.summary(is_current && view.live.leader.is_some()),
+            grid: Grid::new(&status, |workload| hosts.standings(workload)),
+            status,
             failures: open.iter().take(SUMMARY_ROWS).map(|(id, f)| view.failure(*id, f)).collect(),
             alerts,
             left_out,
@@ -168,6 +172,7 @@ fn stopping(view: &ApiView<'_>, id: NodeId) -> Vec<String> {
 
 pub struct WorkloadPage {
     pub workload: v1::Workload,
+    pub standings: Standings,
     pub failures: Vec<v1::Failure>,
     pub failure_count: usize,
     /// The nodes that get work.
@@ -188,6 +193,7 @@ pub fn workload(backend: &Backend, name: &str) -> Option<WorkloadPage> {
         let (failures, failure_count) =
             related(view, |subject| matches!(subject, Subject::Workload(of, _) if of == name));
         Some(WorkloadPage {
+            standings: Hosts::new(view).standings(&workload),
             workload: v1::Workload { placement, ..workload },
             failures,
             failure_count,

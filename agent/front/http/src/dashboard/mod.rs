@@ -12,6 +12,7 @@ mod live;
 mod login;
 mod reading;
 mod search;
+mod standings;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]

@@ -73,7 +73,14 @@ pub async fn overview(State(agent): State<Agent>, request: Request) -> Response 
     };
     show(&agent, visitor, move |backend, frame| {
         let found = overview.get(backend);
-        Some(pages::overview(frame, &found.status, &found.failures, &found.alerts, &found.left_out))
+        Some(pages::overview(
+            frame,
+            &found.status,
+            &found.grid,
+            &found.failures,
+            &found.alerts,
+            &found.left_out,
+        ))
     })
     .await
 }
@@ -141,7 +148,11 @@ pub async fn node(State(agent): State<Agent>, visitor: Visitor, Path(name): Path
 
 pub async fn workloads(State(agent): State<Agent>, visitor: Visitor, Query(query): Parameters) -> Response {
     show(&agent, visitor, move |backend, frame| {
-        let workloads = data::read(backend, |view| view.workload_states());
+        let workloads = data::read(backend, |view| {
+            let mut workloads = view.workload_states();
+            view.add_protection(&mut workloads);
+            workloads
+        });
         Some(pages::workloads(frame, &workloads, search(&query)))
     })
     .await
@@ -168,6 +179,7 @@ pub async fn workload(
         let found = found?;
         let page = WorkloadPage {
             workload: &found.workload,
+            standings: &found.standings,
             failures: &found.failures,
             failure_count: found.failure_count,
             search: search(&query),

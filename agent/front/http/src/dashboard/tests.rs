@@ -1,10 +1,11 @@
 //! The dashboard over real connections from this host.
 
-use super::data;
+use super::{data, standings::HOSTS_MAX};
 use crate::{HttpRules, router, serve};
 use cluster_core::{
     ids::{FailureId, NodeId},
     ledger::{AccessRole, Body, FailureState, NodeState, Scheduling, Severity, Subject},
+    protection::Standing,
 };
 use holdfast_access::credential::Credential;
 use holdfast_api::{
@@ -340,6 +341,29 @@ fn large(nodes: u64, workloads: u64) -> TestCluster {
     stage
 }
 
+#[tokio::test]
+async fn the_grid_follows_the_protection() {
+    let mut stage = TestCluster::healthy();
+    let (_, page) = Site::of(&stage).await.get("/", &[]).await;
+    assert!(page.contains(">protected<") && page.matches(">can take over<").count() == 2, "{page}");
+    stage.die(3);
+    let site = Site::of(&stage).await;
+    for path in ["/", "/workloads/counter", "/workloads?q=risk"] {
+        let (_, page) = site.get(path, &[]).await;
+        assert!(page.contains(">at risk<") && !page.contains("an take over"), "{path}: {page}");
+    }
+}
+
+#[tokio::test]
+async fn the_host_of_a_workload_is_among_the_limited_hosts_of_its_row() {
+    // The name n99 is the last one in alphabetical order.
+    let stage = large(HOSTS_MAX as u64 + 10, 99);
+    let agent = SharedLedger::of(&stage).agent(1, stage.live.clone());
+    let standings = data::workload(&agent.backend, "w98").unwrap().standings;
+    assert_eq!((standings.hosts.len(), standings.omitted), (HOSTS_MAX, 10));
+    assert_eq!(standings.hosts["n99"], Standing::Runs);
+}
+
 /// The CPU time of this thread. It doesn't grow while other programs run.
 fn cpu_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
@@ -366,7 +390,8 @@ async fn the_overview_of_a_large_cluster_is_quick() {
         has_leader: true,
         is_live: true,
     };
-    let page = pages::overview(&frame, &found.status, &found.failures, &found.alerts, &found.left_out);
+    let page =
+        pages::overview(&frame, &found.status, &found.grid, &found.failures, &found.alerts, &found.left_out);
     let whole = cpu_time() - before;
     println!("read in {read:?}, shown after {whole:?}, {} bytes", page.len());
     let limit = if cfg!(debug_assertions) { Duration::from_secs(5) } else { Duration::from_millis(200) };
