@@ -4,13 +4,14 @@
 //! A subject is down from when it was last seen healthy until it was healthy again. Overlapping failures count one by
 //! one, but the time that they share counts once. A subject is observed from when it joined or was applied, without
 //! planned stops. A workload is down while any of its instances is: for replicas that is the strict reading. A database
-//! is down while it has no primary. A zone adds up the observed time, the down-time and the failures of its nodes.
+//! is down while it has no primary, or its writes are overdue.
+//! A zone adds up the observed time, the down-time and the failures of its nodes.
 //!
-//! A workload that waits for its start has no failure record. That wait counts as down-time, but not as a failure.
+//! The wait for a start counts as down-time. It counts as a failure only if it passes its deadline (`serving`).
 
 use crate::{
     database::Database,
-    ledger::{Failure, FailureState, Ledger, Node, NodeState, Subject, Workload},
+    ledger::{Failure, FailureState, Ledger, Method, Node, NodeState, Subject, Workload},
     time::WallTime,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,6 +66,7 @@ struct Totals {
 struct Outage {
     span: Span,
     closed: bool,
+    missed_deadline: bool,
 }
 
 /// The figures of all listed subjects, by name. With `since`, only later down-time counts, and folded failures are left
@@ -175,8 +177,11 @@ impl<'a> Outages<'a> {
     fn of(ledger: &'a Ledger, now: WallTime) -> Self {
         let mut outages: BTreeMap<Key<'a>, Vec<Outage>> = BTreeMap::new();
         for failure in ledger.failures.values() {
-            let outage =
-                Outage { span: down(ledger, failure, now), closed: failure.state == FailureState::Closed };
+            let outage = Outage {
+                span: down(ledger, failure, now),
+                closed: failure.state == FailureState::Closed,
+                missed_deadline: failure.method == Method::Deadline,
+            };
             outages.entry(Key::of(&failure.subject)).or_default().push(outage);
         }
         let mut folded: BTreeMap<Key<'a>, Totals> = BTreeMap::new();
@@ -192,8 +197,12 @@ impl<'a> Outages<'a> {
             let outage = |(from, to): &(WallTime, Option<WallTime>)| Outage {
                 span: Span::new(ledger.outage_began(*from), to.unwrap_or(now)),
                 closed: false,
+                missed_deadline: false,
             };
-            outages.insert(key, known.spans.iter().map(outage).collect());
+            // A failed server is no outage of the database, but a primary whose writes didn't complete is.
+            let of_database = outages.entry(key).or_default();
+            of_database.retain(|outage| outage.missed_deadline);
+            of_database.extend(known.spans.iter().map(outage));
             let (failures, down_ms) = known.folded;
             folded.insert(
                 key,
@@ -316,7 +325,7 @@ mod tests {
     use super::*;
     use crate::{
         ids::{FailureId, LeaseEpoch, NodeId},
-        ledger::{Body, FEATURE_LEVEL, FailureTotals, Kind, Method, NodeProfile, WorkloadSpec},
+        ledger::{Body, FEATURE_LEVEL, FailureTotals, Kind, NodeProfile, WorkloadSpec},
         recovery::harness::{Play, WALL, singleton},
     };
 

@@ -32,6 +32,7 @@ pub mod nearest;
 pub mod needed_nodes;
 pub mod protection;
 pub mod recovery;
+pub mod serving;
 pub mod shutdown_turn;
 pub mod signers;
 pub mod text;

@@ -9,7 +9,7 @@ pub const EVENTS_MAX: usize = 10_000;
 pub const EXPORTS_MAX: usize = 64;
 
 /// Failures kept; at the limit the oldest recovered one is folded into its subject's totals. Those that are not
-/// recovered are always kept: there is at most one for each node and each slot.
+/// recovered are always kept: there is at most one for each node, and two for each slot.
 pub const FAILURES_MAX: usize = 10_000;
 /// Subjects with totals of folded failures; at the limit one that is no longer listed is forgotten, otherwise the
 /// first.

@@ -15,6 +15,7 @@ mod jobs;
 mod living_nodes;
 mod lost_nodes;
 mod outage;
+mod overdue;
 mod quorum;
 mod risks;
 mod stops;
@@ -197,6 +198,7 @@ impl Rules {
         evaluation.outage();
         evaluation.unplaceable();
         evaluation.instances();
+        evaluation.overdue_instances();
         evaluation.failing_checks();
         evaluation.slow_stops();
         evaluation.updates();

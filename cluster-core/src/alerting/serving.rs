@@ -8,7 +8,7 @@ use crate::{
     ledger::{Ledger, Mark, Slot, Workload},
     text::{
         Text,
-        catalogue::{alerts, volumes},
+        catalogue::{alerts, checks, volumes},
     },
 };
 
@@ -27,6 +27,9 @@ pub fn why_writes_fail(database: &Database<'_>) -> Option<Text> {
     if database.volume().is_some_and(|volume| volume.is_adopting()) {
         // The service still writes to its own directory.
         return None;
+    }
+    if let Some(node) = database.stalled_primary() {
+        return Some(checks::WRITES_BLOCKED.with(&[&database.ledger.node_name(node)]));
     }
     let blocks_writes = |Trouble { kind, text, .. }: &Trouble| {
         *kind == Kind::Down || text.has(alerts::COMMITS_WAIT) || text.has(volumes::WRITES_WAIT)

@@ -21,6 +21,7 @@ mod tests;
 pub mod troubles;
 pub mod upgrade;
 pub mod volume;
+mod writes;
 
 use crate::{
     ids::{Generation, NodeId},

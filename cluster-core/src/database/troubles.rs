@@ -68,13 +68,9 @@ impl Database<'_> {
                 .collect();
         };
         let (name, on) = (self.name(), self.ledger.node_name(primary.node));
-        let has_standby = match self.spec.lose {
-            Lose::Nothing => matches!(self.roles.confirming, Confirming::Standby(node) if self.streams(node)),
-            Lose::Seconds => self.nodes().any(|node| self.streams(node)),
-        };
         let mut troubles: Vec<Trouble> = self.failing().chain(self.archive_troubles()).collect();
-        if !has_standby && self.workload.desired() > 1 {
-            let waits = self.spec_in_force().strict || self.roles.confirming != Confirming::Nobody;
+        if self.lacks_standby() {
+            let waits = self.waits_for_standby();
             let text = if waits { &alerts::COMMITS_WAIT } else { &alerts::PRIMARY_ALONE }.with(&[&name, &on]);
             troubles.push(Trouble { kind: Kind::NoStandby, node: None, text });
         }

@@ -138,6 +138,11 @@ impl Case<'_> {
     /// How it ended, or why its health check fails.
     fn add_end(&self, found: &mut Candidates) {
         let (since, failure) = (self.failed_at(), self.failure);
+        if failure.method == Method::Deadline {
+            // It may only be slow, so any sign of its host is a better explanation.
+            let why = failure.evidence.first().cloned().unwrap_or_default();
+            return found.add(Cause::WorkloadHung, 60, since, checks::MISSED_DEADLINE.with(&[&why]));
+        }
         if failure.method == Method::HealthCheck {
             let why = failure.evidence.first().cloned().unwrap_or_else(|| evidence::CHECK_FAILS.text());
             // A server that answers with an error isn't hung, but it doesn't serve either. Where nothing listens, the
@@ -207,7 +212,7 @@ impl Case<'_> {
     fn add_signs(&self, found: &mut Candidates) {
         let (at, own) = (self.failed_at(), format!("{}/{}", self.name, self.index));
         let killed = is_killed(self.failure.exit);
-        let unanswered = self.failure.method == Method::HealthCheck;
+        let unanswered = matches!(self.failure.method, Method::HealthCheck | Method::Deadline);
         let says_nothing = !unanswered && self.failure.words.lines.is_empty();
         let clue = self.failure.words.clue.as_ref().map(|clue| clue.cause);
         let recorded = self.recording.map_or(&[][..], |recording| &recording.signs);

@@ -60,6 +60,7 @@ impl Ledger {
         }
         self.advance(at);
         let had_start_waits = self.has(Feature::StartWaits);
+        let had_deadlines = self.has(Feature::ServingDeadlines);
         self.raise_level(command.level);
         self.advance_clock(WallTime(command.proposed_at.0.min(NUMBER_MAX)));
         if !had_start_waits && self.has(Feature::StartWaits) {
@@ -82,6 +83,10 @@ impl Ledger {
             self.audit(&entry, caller, &reply);
         }
         self.remember_reply(command, entry.id, &reply);
+        if !had_deadlines && self.has(Feature::ServingDeadlines) {
+            self.adopt_interruptions(&entry);
+        }
+        self.record_interruptions(&entry);
         self.record_start_waits();
         self.workloads.update_index(at.index);
         Ok(reply)
@@ -148,6 +153,9 @@ impl Ledger {
             Body::FailureOpened { subject, caused_by } => self.failure_opened(entry, subject, *caused_by),
             Body::FailureAcknowledged { failure } => self.failure_acknowledged(entry, *failure),
             Body::FailureUnacknowledged { failure } => self.failure_unacknowledged(entry, *failure),
+            Body::InstanceOverdue { workload, index, since, reason } => {
+                self.instance_overdue(entry, workload, *index, *since, reason)
+            }
             Body::FailureRecovered { failure } => self.failure_recovered(entry, *failure),
             Body::FailureDiagnosed { failure, diagnosis } => self.failure_diagnosed(*failure, diagnosis),
             Body::FailureUnrecoverable { failure, reason } => {

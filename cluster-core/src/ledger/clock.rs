@@ -43,6 +43,10 @@ impl Ledger {
                 }
             }
         }
+        for interruption in self.interruptions.values_mut().flat_map(|all| all.values_mut()) {
+            correct(&mut interruption.since);
+            correct(&mut interruption.reached_at);
+        }
         for alert in self.alerts.values_mut() {
             correct(&mut alert.starts_at);
             if let Some(ends_at) = &mut alert.ends_at {

@@ -251,6 +251,13 @@ pub enum Body {
     FailureRecovered {
         failure: FailureId,
     },
+    /// The instance hasn't served since `since`, and its deadline has passed. Feature level 5.
+    InstanceOverdue {
+        workload: String,
+        index: u32,
+        since: WallTime,
+        reason: Text,
+    },
     /// Recovery is given up for now, and an operator is notified.
     FailureUnrecoverable {
         failure: FailureId,

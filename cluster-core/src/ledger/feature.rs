@@ -171,6 +171,8 @@ features! {
         RequestedGrowth,
         /// A workload that stays at risk has an alert.
         RiskAlerts,
+        /// The ledger records since when instances don't serve, and a failure once that has passed its deadline.
+        ServingDeadlines,
         /// The standby of a database or a volume starts again on its node while that is quarantined.
         StandbysInQuarantine,
     }

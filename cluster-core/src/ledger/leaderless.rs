@@ -64,7 +64,7 @@ impl Ledger {
     #[must_use]
     pub fn failure_began(&self, failure: &Failure) -> WallTime {
         match failure.method {
-            Method::Exit | Method::HealthCheck | Method::Operator => failure.last_seen_at,
+            Method::Exit | Method::HealthCheck | Method::Deadline | Method::Operator => failure.last_seen_at,
             Method::Heartbeat | Method::Connection | Method::Lease => self.outage_began(failure.last_seen_at),
         }
     }

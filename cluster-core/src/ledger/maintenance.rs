@@ -107,6 +107,7 @@ impl Ledger {
             None => self.maintenance.cluster = None,
         }
         // The time in maintenance must not fail an update, or make a start look slow.
+        self.renew_deadlines(workload);
         for name in covered {
             let Some(resumed) = self.workloads.get_mut(&name).filter(|found| found.spec.is_service()) else {
                 continue;

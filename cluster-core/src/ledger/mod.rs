@@ -77,7 +77,7 @@ pub use databases::{
     validate_spec::{ARCHIVE_SETTINGS, DATABASE_VERSIONS, OWN_SETTINGS, REPLICATION_USER, SERVERS_MAX},
 };
 pub use diagnoses::state::*;
-pub use failures::state::*;
+pub use failures::{interruptions::Interruption, state::*};
 pub use feature::Feature;
 pub use files::{
     placeholders::{Piece, pieces},

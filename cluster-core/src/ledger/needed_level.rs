@@ -2,8 +2,8 @@
 //! it has a level.
 
 use super::{
-    AccessChange, BackupSpec, Body, KeepLonger, Probe, READY_CHECK, Report, RoleChange, SavedContent, Secret,
-    SendOutcome, WorkloadSpec,
+    AccessChange, BackupSpec, Body, KeepLonger, Method, Probe, READY_CHECK, Report, RoleChange, SavedContent,
+    Secret, SendOutcome, WorkloadSpec,
 };
 
 impl Body {
@@ -49,6 +49,7 @@ impl Body {
 
             // The level that added each kind of entry.
             Self::DataFound { .. }
+            | Self::InstanceOverdue { .. }
             | Self::ClusterStopOrdered
             | Self::ClusterStopAdvanced
             | Self::ClusterStarted => 5,
@@ -228,6 +229,7 @@ impl SendOutcome {
 impl SavedContent {
     fn needs_level_5(&self) -> bool {
         self.workloads.values().any(|workload| workload.directory.is_some())
+            || self.failures.values().any(|failure| failure.method == Method::Deadline)
     }
 
     fn needs_level_4(&self) -> bool {

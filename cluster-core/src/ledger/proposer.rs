@@ -51,6 +51,7 @@ impl Body {
             | Self::NodesForgotten { .. }
             | Self::FailureOpened { .. }
             | Self::FailureRecovered { .. }
+            | Self::InstanceOverdue { .. }
             | Self::FailureUnrecoverable { .. }
             | Self::FailureDiagnosed { .. }
             | Self::UpdateFinished { .. }

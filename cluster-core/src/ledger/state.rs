@@ -2,8 +2,8 @@
 
 use super::{
     Access, Alert, AlertingConfig, ChannelState, DeathEvidence, Event, Examination, Failure, FailureTotals,
-    JobLimit, LedgerBackup, LedgerRestore, LinkKey, MaintenanceMode, Message, Method, RetiredData, Secrets,
-    Silence, Subject,
+    Interruption, JobLimit, LedgerBackup, LedgerRestore, LinkKey, MaintenanceMode, Message, Method,
+    RetiredData, Secrets, Silence, Subject,
     away::state::Away,
     command::{Promise, Reply},
     nodes::agent_process::AgentProcess,
@@ -133,6 +133,9 @@ pub struct Ledger {
     /// Set from `cluster stop` until `cluster start`. From feature level 5 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub cluster_stop: Option<super::ClusterStop>,
+    /// The instances that should serve and don't, by workload and index. From feature level 5 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub interruptions: BTreeMap<String, BTreeMap<u32, Interruption>>,
 }
 
 /// One use of `raft recover`, for nodes that come back with the cluster id from before it.

@@ -21,6 +21,7 @@ mod jobs;
 mod maintenance;
 pub mod node_loads;
 pub mod obstacles;
+mod overdue;
 pub mod placement;
 pub mod places;
 pub mod planned_stops;
@@ -81,6 +82,8 @@ pub struct Recovery {
     quarantine: Quarantine,
     deadlines: Deadlines,
     calendar: Calendar,
+    /// The time of the first step.
+    leads_since: Option<Instant>,
     runs: Runs,
     /// Proposals that the ledger doesn't show yet.
     proposed: BTreeMap<Key, Proposal>,
@@ -217,6 +220,7 @@ pub struct RecoveryView<'a> {
 enum Key {
     Safe(LeaseEpoch),
     Open(Subject),
+    Overdue(String, u32),
     Place(String, u32),
     Evict(String, u32, Generation),
     Abandon(FailureId),
@@ -305,7 +309,8 @@ impl Recovery {
             };
             round.propose(Key::EndLease(epoch), body);
         }
-        for (name, body) in self.runs.step(self.calendar.at(now, view.ledger.clock), view.ledger) {
+        let wall = self.calendar.at(now, view.ledger.clock);
+        for (name, body) in self.runs.step(wall, view.ledger) {
             round.propose(Key::Run(name), body);
         }
         round.expire_maintenance();
@@ -316,6 +321,7 @@ impl Recovery {
         round.decide_updates();
         round.decide_deadlines();
         round.decide_slots();
+        round.record_missed_deadlines(wall, *self.leads_since.get_or_insert(now));
         let wanted = round.wanted;
         self.shortest_wait = round.shortest_wait;
         (self.waits, self.refused.workloads) = (round.waits, round.refused);

@@ -216,11 +216,11 @@ impl UnitStatus {
         status
     }
 
-    /// A unit that is stopping keeps its status: its end or its next start follows.
+    /// A unit that is stopping isn't ready either, because a restart may hang in its stop.
     fn update(&mut self, unit: &str, state: &State) {
         if state.is_active() {
             self.write(Readiness::Ready, checks::UNIT_ACTIVE.with(&[&unit]));
-        } else if state.active == "activating" {
+        } else {
             self.write(Readiness::Starting, waits_for(unit));
         }
     }

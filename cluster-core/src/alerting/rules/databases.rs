@@ -81,6 +81,11 @@ impl Evaluation<'_> {
             let workload = volume.map_or(database.name(), |volume| volume.service_name);
             for Trouble { kind, node, text } in database.troubles() {
                 let Some(Rule { name, severity, seconds }) = rule(&database, kind) else { continue };
+                // `WorkloadDown` reports a primary whose disk stalls.
+                let is_stall = kind == Kind::Fails && node.is_some() && node == database.stalled_primary();
+                if is_stall && ledger.interruptions.contains_key(workload) {
+                    continue;
+                }
                 let node = node.map(|node| ledger.node_name(node));
                 let key = format!("{name}/{workload}/{}", node.as_deref().unwrap_or_default());
                 // The first copy of a new database takes as long as it takes.

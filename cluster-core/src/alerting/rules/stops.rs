@@ -1,5 +1,5 @@
-//! The built-in rule about instances that take long to stop. A planned stop opens no failure, and a unit may have no
-//! time limit, so no other rule notices a stop that hangs.
+//! The built-in rule about instances that take long to stop. A unit may have no time limit, and `WorkloadDown`
+//! notices a stop that hangs only if it keeps a service down.
 
 use super::{Draft, Evaluation, SLOW_STOP};
 use crate::{
@@ -32,7 +32,8 @@ impl Evaluation<'_> {
         let node = ledger.nodes.get(&placement.node);
         let can_confirm =
             node.is_some_and(|node| node.state == NodeState::Alive && node.agent.state == AgentState::Up);
-        if !can_confirm && !self.firing.contains_key(key.as_str()) {
+        let is_explained = !can_confirm || self.is_reported_as_overdue(name, index);
+        if is_explained && !self.firing.contains_key(key.as_str()) {
             return;
         }
         // The ledger doesn't record when a stop began, so each leader counts from when it first sees the stop.

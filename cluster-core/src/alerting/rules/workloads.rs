@@ -43,7 +43,7 @@ impl<'a> Evaluation<'a> {
                 }
                 let Some(id) = slot.failure else { continue };
                 let Some(failure) = ledger.failures.get(&id) else { continue };
-                if failure.has_ended() {
+                if failure.has_ended() || self.is_reported_as_overdue(name, *index) {
                     continue;
                 }
                 if ledger.counts_attempts(workload) {
@@ -158,7 +158,7 @@ impl<'a> Evaluation<'a> {
 
     /// Whether nothing else has explained for long enough why the instance is down. One that couldn't run before gets
     /// time to start: its node is just back. `age`: for how long nothing else has, as far as the ledger says.
-    fn is_down_by_itself(&mut self, down: &str, age: u64, is_excused: bool) -> bool {
+    pub(super) fn is_down_by_itself(&mut self, down: &str, age: u64, is_excused: bool) -> bool {
         let excused = format!("{down}/excused");
         let was_excused = self.since.contains_key(&excused);
         if is_excused || was_excused {

@@ -130,7 +130,7 @@ impl Impact {
 }
 
 /// Says that a service is down, or how many of its instances are up.
-pub(super) fn service_state(workload: &Workload) -> Text {
+pub(in crate::alerting) fn service_state(workload: &Workload) -> Text {
     match serving_instances(workload) {
         0 => alerts::SERVICE_DOWN.with(&[&workload.spec.name]),
         up => alerts::INSTANCES_UP.with(&[&workload.spec.name, &up, &workload.desired()]),

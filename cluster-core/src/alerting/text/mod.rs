@@ -11,6 +11,8 @@ pub(super) mod jobs;
 pub(super) mod nodes;
 pub(super) mod services;
 
+pub(super) use impact::service_state;
+
 use super::rules::Draft;
 use crate::{
     ids::{FailureId, NodeId},
@@ -148,7 +150,7 @@ pub(super) fn instance(
     if let Some(service) =
         ledger.workloads.get(workload).filter(|found| rule == "CrashLoop" || found.desired() > 1)
     {
-        summary = general::STATEMENTS.join(&[summary, impact::service_state(service)]);
+        summary = general::STATEMENTS.join(&[summary, service_state(service)]);
     }
     // The cause comes last: it may be long, and telephones cut the line.
     if let Some(cause) = cause(failure) {
@@ -203,7 +205,7 @@ pub(super) fn rolled_back(changed: &Workload, taken_back: &RolledBack) -> Draft 
     let workload = changed.spec.name.as_str();
     let mut summary = alerts::ROLLED_BACK.with(&[&workload, &taken_back.version]);
     if changed.spec.is_service() && !changed.stopped {
-        summary = general::STATEMENTS.join(&[summary, impact::service_state(changed)]);
+        summary = general::STATEMENTS.join(&[summary, service_state(changed)]);
     }
     Draft {
         name: "UpdateRolledBack",

@@ -1,6 +1,11 @@
 //! Servers that are alive, but don't keep up.
 
 use super::*;
+use crate::{
+    availability::{By, availability},
+    serving::{Outage, outage},
+    time::WallTime,
+};
 
 #[test]
 fn a_stalled_primary_is_replaced_only_by_a_standby_whose_disk_works() {
@@ -77,4 +82,20 @@ fn an_impaired_standby_confirms_last_and_is_not_switched_to() {
     }
     story.amends("n1", |report| report.is_impaired = true);
     story.0.ok(change(RoleChange::SwitchOrdered { to: None }));
+}
+
+#[test]
+fn a_stall_that_passes_its_deadline_costs_availability() {
+    let mut story = Story::whole(|_| ());
+    assert!(story.0.ledger.interruptions.is_empty());
+    story.amends("n1", |report| report.is_stalled = true);
+    story.0.now_ms += 50_000;
+    let now = WallTime(story.0.ledger.clock.0 + 50_000);
+    let Outage { index, since, is_overdue, is_total, .. } = outage(&story.0.ledger, "db", now).unwrap();
+    assert!(is_overdue && is_total);
+    story.0.ok(Body::InstanceOverdue { workload: "db".into(), index, since, reason: "it stalls".into() });
+    story.amends("n1", |report| report.is_stalled = false);
+    assert_eq!(story.0.ledger.unended_failures().count(), 0);
+    let account = &availability(&story.0.ledger, By::Workload, Some(since), now)[0];
+    assert_eq!((account.failures, account.down_ms), (1, 50_000));
 }

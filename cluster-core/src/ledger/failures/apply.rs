@@ -182,6 +182,11 @@ impl Ledger {
                 self.slot_mut(name, *index).into_iter().for_each(|slot| slot.failure = Some(id));
             }
         }
+        self.add_failure(entry, failure)
+    }
+
+    pub(super) fn add_failure(&mut self, entry: &Entry<'_>, failure: Failure) -> FailureId {
+        let id = FailureId(entry.id);
         let fields = [
             ("failure_id", id.to_string()),
             ("caused_by", failure.caused_by.map_or_else(String::new, |cause| cause.to_string())),
@@ -314,7 +319,8 @@ impl Ledger {
 
     /// Clears the reference that the failure's subject has to it.
     fn release_subject(&mut self, id: FailureId) {
-        let Some(subject) = self.failures.get(&id).map(|failure| failure.subject.clone()) else { return };
+        let referred_to = self.failures.get(&id).filter(|failure| failure.method != Method::Deadline);
+        let Some(subject) = referred_to.map(|failure| failure.subject.clone()) else { return };
         match &subject {
             Subject::Node(node) => self.nodes.get_mut(node).into_iter().for_each(|n| n.failure = None),
             Subject::Workload(workload, index) => {

@@ -26,13 +26,15 @@ pub enum Method {
     Operator,
     /// From feature level 2 on.
     HealthCheck,
+    /// The instance hasn't served within its deadline. From feature level 5 on.
+    Deadline,
 }
 
 impl Method {
     /// Whether the instance itself failed, and not its node.
     #[must_use]
     pub const fn is_of_instance(self) -> bool {
-        matches!(self, Self::Exit | Self::HealthCheck)
+        matches!(self, Self::Exit | Self::HealthCheck | Self::Deadline)
     }
 }
 

@@ -117,7 +117,11 @@ fn assert_consistent(ledger: &Ledger) {
             );
         }
     }
-    let unlinked = |id: FailureId, f: &Failure| ledger.failure_of(&f.subject) != Some(id);
+    let interruptions = ledger.interruptions.values().flat_map(|all| all.values());
+    let overdue: Vec<FailureId> = interruptions.filter_map(|interruption| interruption.failure).collect();
+    assert!(overdue.iter().all(|id| !ledger.failures[id].has_ended()));
+    let unlinked =
+        |id: FailureId, f: &Failure| ledger.failure_of(&f.subject) != Some(id) && !overdue.contains(&id);
     assert!(!ledger.open_failures().any(|(id, f)| unlinked(id, f)), "an open failure that nothing can close");
 }
 

@@ -59,6 +59,7 @@ pub(super) enum RandomCommand {
         subject: Subject,
         caused_by: Option<u64>,
     },
+    MissDeadline,
     Close {
         nth: usize,
         page: bool,
@@ -220,7 +221,10 @@ pub(super) fn random_command() -> impl Strategy<Value = RandomCommand> {
         1 => Just(RandomCommand::Forget),
         2 => (subject(), proptest::option::weighted(0.1, 0u64..50))
             .prop_map(|(subject, caused_by)| RandomCommand::Open { subject, caused_by }),
-        1 => (0usize..4, any::<bool>()).prop_map(|(nth, page)| RandomCommand::Close { nth, page }),
+        1 => prop_oneof![
+            (0usize..4, any::<bool>()).prop_map(|(nth, page)| RandomCommand::Close { nth, page }),
+            Just(RandomCommand::MissDeadline),
+        ],
         3 => health,
     ];
     let work = prop_oneof![
@@ -322,6 +326,11 @@ pub(super) fn proposal(ledger: &Ledger, random_command: &RandomCommand) -> Body 
         RandomCommand::Forget => Body::NodesForgotten { nodes: (1..5).map(NodeId).collect() },
         RandomCommand::Open { subject, caused_by } => {
             Body::FailureOpened { subject: subject.clone(), caused_by: caused_by.map(FailureId) }
+        }
+        RandomCommand::MissDeadline => {
+            let workload = ledger.interruptions.keys().next().cloned().unwrap_or_default();
+            let since = ledger.interruption(&workload, 0).map(|known| known.since).unwrap_or_default();
+            Body::InstanceOverdue { workload, index: 0, since, reason: "it hangs".into() }
         }
         RandomCommand::Close { nth, page } => {
             let failure = ledger.failures.keys().nth(*nth).copied().unwrap_or_default();

@@ -291,6 +291,11 @@ impl Workloads {
         }
     }
 
+    /// The workloads that were changed or removed since `update_index`.
+    pub(in crate::ledger) fn changed_names(&self) -> impl Iterator<Item = &str> {
+        self.stale.iter().map(String::as_str)
+    }
+
     /// Updates the indexes for what changed. `at`: the index of the entry that changed it.
     pub fn update_index(&mut self, at: u64) {
         if self.stale.is_empty() && self.index.changes.complete_after.is_some() {

@@ -112,7 +112,7 @@ pub const FREEZE_FOR_MS: u64 = 60_000;
 pub const DRAIN_WAIT_MS: u64 = 3_000;
 
 /// How long downloading an image, or saving or restoring data, usually takes at most.
-const TRANSFER_MS: u64 = 60 * 60 * 1_000;
+pub const TRANSFER_MS: u64 = 60 * 60 * 1_000;
 
 fn timeout_ms(hook: &Option<Hook>) -> u64 {
     hook.as_ref().map_or(0, |hook| hook.timeout_ms)
@@ -305,10 +305,15 @@ impl WorkloadSpec {
     /// How long the steps around the start of an instance may take.
     #[must_use]
     pub fn prepares_within_ms(&self) -> u64 {
-        let Hooks { pre_start, post_start, .. } = &self.hooks;
         let transfers =
             u64::from(self.storage.has_snapshots()) + u64::from(self.driver.capabilities().uses_containers);
-        timeout_ms(pre_start) + timeout_ms(post_start) + transfers * TRANSFER_MS
+        self.start_hooks_ms() + transfers * TRANSFER_MS
+    }
+
+    /// How long the hooks around the start of an instance may take.
+    #[must_use]
+    pub fn start_hooks_ms(&self) -> u64 {
+        timeout_ms(&self.hooks.pre_start) + timeout_ms(&self.hooks.post_start)
     }
 
     /// How long the failures of an instance are remembered. With health checks a start may take long to fail, and the

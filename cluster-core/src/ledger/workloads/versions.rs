@@ -55,6 +55,7 @@ impl Ledger {
         self.fit_upgrade(entry, name, place);
         self.settle_change(entry, name);
         // One entry may apply a thousand specifications, and each looks up the sizes of all.
+        self.record_interruptions(entry);
         self.record_start_waits();
         self.workloads.update_index(entry.at.index);
         entry.id

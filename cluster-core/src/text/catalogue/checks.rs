@@ -29,4 +29,16 @@ templates! {
     3326 ALERT_ADVICE "This check restarts nothing. See `holdfast workload show {0}` and `holdfast workload \
         logs {0}`."
     3327 ALERT_RESOLVED "no check of {0} fails any more"
+    3328 NOT_STARTED "it hasn't started"
+    3329 NOT_STARTED_ON "it hasn't started on {0}"
+    3330 NOT_READY "it isn't ready on {0}"
+    3331 STILL_STOPPING "it is still stopping on {0}"
+    3332 WRITES_BLOCKED "its writes on {0} don't complete"
+    3333 OVERDUE "{0} is down, because {1}"
+    3334 OVERDUE_ADVICE "Holdfast doesn't kill it for this, because it may be recovering. See `holdfast workload show \
+        {0}` and `holdfast workload logs {0}`."
+    3335 MISSED_DEADLINE "didn't serve in time, because {0}"
+    3336 NOT_SERVING "Workload {0} hasn't served for {1}, because {2}; see `holdfast workload show {0}`."
+    3337 INSTANCE_NOT_SERVING "Instance {3} of workload {0} hasn't served for {1}, because {2}; see `holdfast workload \
+        show {0}`."
 }

@@ -158,7 +158,7 @@ fn method(method: Method) -> v1::DetectionMethod {
         Method::Lease => v1::DetectionMethod::Lease,
         Method::Exit => v1::DetectionMethod::Exit,
         Method::Operator => v1::DetectionMethod::Operator,
-        Method::HealthCheck => v1::DetectionMethod::HealthCheck,
+        Method::HealthCheck | Method::Deadline => v1::DetectionMethod::HealthCheck,
     }
 }
 

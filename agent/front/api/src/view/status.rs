@@ -1,8 +1,8 @@
 //! Summarizes the cluster's health, with a reason for each problem that says what to do about it.
 //!
-//! - Critical: there is no leader, or a workload has no running instance although it should.
+//! - Critical: there is no leader, or a workload has no running instance or hasn't served within its deadline.
 //! - Degraded: a node is dead, suspect, sick or quarantined, an agent or a voter is down, an instance is missing, a
-//!   failure is open, a stop takes long, a workload has been starting for long without a running instance, the owner of
+//!   failure is open, a stop takes long, no instance of a workload has served for half a minute, the owner of
 //!   an address can't use it, a user's critical rule fires, notifications can't be delivered, or the cluster can't
 //!   survive a loss until new hosts vote. Also a workload that is at risk.
 //! - Healthy: everything else, including what an operator has planned, such as drained nodes, and stopped or starting
@@ -15,9 +15,10 @@ use cluster_core::{
     lease::is_enough,
     ledger::{Subject, Workload},
     protection::Protections,
+    serving::{self, Outage},
     text::{
         Text, ToText,
-        catalogue::{general, status},
+        catalogue::{checks, general, status},
     },
 };
 use holdfast_language::facts;
@@ -231,38 +232,55 @@ impl ApiView<'_> {
         }
     }
 
+    /// Gives at most one reason for each workload.
     fn check_workloads(&self, workloads: &[v1::Workload], verdict: &mut Verdict) {
-        for workload in workloads {
-            // Otherwise the verdict would change with each restart.
-            let running = workload.steadily_running();
-            let (name, desired) = (&workload.name, workload.desired);
-            if running >= desired || self.ledger.maintenance.covers(name) {
-                continue;
-            }
-            let known = self.ledger.workloads.get(name);
-            let should_run = |i: &&v1::Instance| known.is_some_and(|known| self.should_run(known, i.index));
-            let runs = |i: &&v1::Instance| i.condition() == v1::Condition::Running;
-            let missing = || workload.instances.iter().filter(should_run).filter(|i| !runs(i));
-            if workload.starting {
-                let starting: Vec<Text> = missing().map(missing_instance).collect();
-                let text = status::WORKLOAD_STARTING.with(&[&name, &listed(&starting)]);
-                let is_slow = |i: &v1::Instance| {
-                    known.is_some_and(|known| self.since_order_ms(known, i.index) >= STARTS_WITHIN_MS)
-                };
-                let is_down_for_long = running == 0 && missing().any(is_slow);
-                verdict.add(if is_down_for_long { v1::Health::Degraded } else { v1::Health::Healthy }, text);
-                continue;
-            }
-            let missing: Vec<Text> = missing().map(missing_instance).collect();
-            let missing = listed(&missing);
-            match running {
-                0 => verdict.add(v1::Health::Critical, status::WORKLOAD_DOWN.with(&[name, &missing])),
-                _ => verdict.add(
-                    v1::Health::Degraded,
-                    status::WORKLOAD_INCOMPLETE.with(&[name, &running, &desired, &missing]),
-                ),
+        for workload in workloads.iter().filter(|workload| !self.ledger.maintenance.covers(&workload.name)) {
+            // Of two equally bad reasons the last one is chosen, which names all instances.
+            let reasons = [self.why_not_serving(&workload.name), self.why_incomplete(workload)];
+            if let Some((health, text)) = reasons.into_iter().flatten().max_by_key(|(health, _)| *health) {
+                verdict.add(health, text);
             }
         }
+    }
+
+    fn why_not_serving(&self, name: &str) -> Option<(v1::Health, Text)> {
+        let Outage { index, stage, since, is_overdue, is_total } =
+            serving::outage(self.ledger, name, self.now)?;
+        let why = serving::explain(self.ledger, self.ledger.workloads.get(name)?, index, stage);
+        let lasted = Text::duration(self.now.since_ms(since) / 1_000 * 1_000);
+        let text = match is_total {
+            true => checks::NOT_SERVING.with(&[&name, &lasted, &why]),
+            false => checks::INSTANCE_NOT_SERVING.with(&[&name, &lasted, &why, &index]),
+        };
+        Some((if is_total && is_overdue { v1::Health::Critical } else { v1::Health::Degraded }, text))
+    }
+
+    fn why_incomplete(&self, workload: &v1::Workload) -> Option<(v1::Health, Text)> {
+        // Otherwise the verdict would change with each restart.
+        let running = workload.steadily_running();
+        let (name, desired) = (&workload.name, workload.desired);
+        if running >= desired {
+            return None;
+        }
+        let known = self.ledger.workloads.get(name);
+        let should_run = |i: &&v1::Instance| known.is_some_and(|known| self.should_run(known, i.index));
+        let runs = |i: &&v1::Instance| i.condition() == v1::Condition::Running;
+        let missing = || workload.instances.iter().filter(should_run).filter(|i| !runs(i));
+        let named = listed(&missing().map(missing_instance).collect::<Vec<_>>());
+        if workload.starting {
+            let is_slow = |i: &v1::Instance| {
+                known.is_some_and(|known| self.since_order_ms(known, i.index) >= STARTS_WITHIN_MS)
+            };
+            let is_down_for_long = running == 0 && missing().any(is_slow);
+            let health = if is_down_for_long { v1::Health::Degraded } else { v1::Health::Healthy };
+            return Some((health, status::WORKLOAD_STARTING.with(&[name, &named])));
+        }
+        Some(match running {
+            0 => (v1::Health::Critical, status::WORKLOAD_DOWN.with(&[name, &named])),
+            _ => {
+                (v1::Health::Degraded, status::WORKLOAD_INCOMPLETE.with(&[name, &running, &desired, &named]))
+            }
+        })
     }
 
     /// Reports writes that are missing since an instance went on with an older snapshot.

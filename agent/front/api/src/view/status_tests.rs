@@ -438,6 +438,32 @@ fn a_stop_without_a_time_limit_is_not_healthy_for_long() {
 }
 
 #[test]
+fn a_running_instance_that_is_not_ready_is_not_healthy_for_long() {
+    let mut stage = TestCluster::healthy();
+    let placed = stage.ledger.slot("counter", 0).and_then(|slot| slot.placement.clone()).expect("it runs");
+    stage.play(Body::InstanceReported {
+        node: placed.node,
+        workload: "counter".into(),
+        index: 0,
+        generation: placed.generation,
+        instance: placed.instance,
+        report: Report::Checked {
+            check: cluster_core::ledger::READY_CHECK.to_owned(),
+            passing: false,
+            output: "activating".into(),
+            starting: true,
+            passed_ms_ago: None,
+        },
+    });
+    for (later_ms, health) in [(0, Health::Healthy), (30_000, Health::Degraded), (90_000, Health::Critical)] {
+        stage.now = WallTime(stage.now.0 + later_ms);
+        let status = stage.view().status(true);
+        assert_eq!(status.health(), health, "{:?}", status.reasons);
+        assert_eq!(has_reason(&status, "it isn't ready on n2"), health != Health::Healthy);
+    }
+}
+
+#[test]
 fn a_repaired_service_counts_as_running_before_its_failure_is_closed() {
     let mut stage = TestCluster::healthy();
     let placed = stage.ledger.slot("counter", 0).and_then(|slot| slot.placement.clone()).expect("it runs");

@@ -94,7 +94,7 @@ impl ApiView<'_> {
             |i: &v1::Instance| matches!(i.state(), v1::InstanceState::Running | v1::InstanceState::Unhealthy);
         let serves = |i: &v1::Instance| {
             let placement = workload.slots.get(&i.index).and_then(|slot| slot.placement.as_ref());
-            runs(i)
+            super::status::runs(i)
                 && !i.keeps_failing
                 && placement
                     .is_some_and(|placement| placement.serves_since(workload.spec_of(placement)).is_some())
@@ -218,7 +218,8 @@ impl ApiView<'_> {
     }
 
     fn placed(&self, workload: &Workload, index: u32, slot: &Slot, placement: &Placement) -> v1::Instance {
-        let unhealthy = checks::why_unhealthy(placement);
+        let unhealthy =
+            checks::why_unhealthy(placement).or_else(|| self.why_overdue(workload, index, placement));
         let reported = placement
             .evicted
             .clone()
@@ -277,6 +278,15 @@ impl ApiView<'_> {
             services: if lost { Vec::new() } else { super::services::of(workload, placement) },
             ..v1::Instance::default()
         }
+    }
+
+    /// Why a running instance has missed its deadline, unless it has been started again since.
+    fn why_overdue(&self, workload: &Workload, index: u32, placement: &Placement) -> Option<Text> {
+        let id = self.ledger.interruption(&workload.spec.name, index)?.failure?;
+        let failure = self.ledger.failures.get(&id)?;
+        let is_same_run =
+            placement.state == InstanceState::Running && placement.started_at? <= failure.declared_at;
+        failure.last_reason().filter(|_| is_same_run).cloned()
     }
 
     /// Whether the instance was restarted again and again in its open failure, and doesn't run steadily now.

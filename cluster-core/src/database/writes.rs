@@ -1,0 +1,36 @@
+//! Whether the writes of a primary complete.
+
+use super::Database;
+use crate::{
+    ids::NodeId,
+    ledger::{Confirming, Lose},
+};
+
+impl Database<'_> {
+    /// Whether there is a primary, and its disk stalls or its writes wait for a standby.
+    #[must_use]
+    pub fn blocks_writes(&self) -> bool {
+        self.stalled_primary().is_some()
+            || (self.leading().is_some() && self.lacks_standby() && self.waits_for_standby())
+    }
+
+    /// The node of the primary, if writes to its disk don't complete.
+    #[must_use]
+    pub fn stalled_primary(&self) -> Option<NodeId> {
+        self.leading().map(|(primary, _)| primary.node).filter(|node| self.is_stalled(*node))
+    }
+
+    /// Whether a standby should receive the newest commits, and none does.
+    pub(super) fn lacks_standby(&self) -> bool {
+        let has_standby = match self.spec.lose {
+            Lose::Nothing => matches!(self.roles.confirming, Confirming::Standby(node) if self.streams(node)),
+            Lose::Seconds => self.nodes().any(|node| self.streams(node)),
+        };
+        !has_standby && self.workload.desired() > 1
+    }
+
+    /// Whether a commit completes only once a standby has confirmed it.
+    pub(super) fn waits_for_standby(&self) -> bool {
+        self.spec_in_force().strict || self.roles.confirming != Confirming::Nobody
+    }
+}
