@@ -107,6 +107,15 @@ impl Database<'_> {
             || self.roles.primary.as_ref().is_none_or(|old| old.node == node || old.steps_down)
     }
 
+    /// Whether the primary's host is lost, and maintenance forbids the promotion of a standby.
+    #[must_use]
+    pub fn is_down_for_maintenance(&self) -> bool {
+        let is_lost = |old: &Primary| !old.steps_down && !self.ledger.is_back(old.node);
+        self.is_in_maintenance()
+            && self.primary().is_none()
+            && self.roles.primary.as_ref().is_some_and(is_lost)
+    }
+
     fn is_reached(&self, live: &LiveView, node: NodeId) -> bool {
         matches!(live.heard.get(&node), Some(Heard::Alive | Heard::Sick))
             && !live.silent.contains(&node)

@@ -182,6 +182,9 @@ impl Database<'_> {
         if self.upgrade_forbids_promotion() {
             return databases::CHANGES_VERSION.with(&[&name]);
         }
+        if self.is_down_for_maintenance() {
+            return self.ledger.maintenance.describe_outage(name);
+        }
         let is_empty = self.roles.system.is_none() && !self.may_have_earlier_data();
         let has_only_backups = is_empty && self.newest_base_backup().is_some();
         if has_only_backups && self.roles.ready_restore().is_none() {

@@ -160,6 +160,8 @@ features! {
         LastingRestores,
         /// Hosts report their images and directories, and the first start of a volume is decided from these reports.
         Lineage,
+        /// A refusal during maintenance names the command that ends the maintenance of that workload.
+        MaintenanceAdvice,
         /// The restore of a database knows the time of its order, and reports what it has reached. The repository is read
         /// before the database has a primary.
         ProvenRestores,

@@ -2,7 +2,7 @@
 //! the leader leaves undone, and `instance` what the node does.
 
 use super::{
-    Exit, InstanceState, Ledger, Mark, RejectionReason, Reply,
+    Exit, Feature, InstanceState, Ledger, Mark, RejectionReason, Reply,
     apply::{Entry, Outcome, reject},
     databases::roles::stale,
     instances::apply::{ReportedInstance, describe_failure},
@@ -11,7 +11,10 @@ use super::{
 };
 use crate::{
     limits::MAINTENANCE_MAX_DAYS,
-    text::{Text, catalogue::maintenance},
+    text::{
+        Text,
+        catalogue::{instances, maintenance},
+    },
     time::WallTime,
 };
 use serde::{Deserialize, Serialize};
@@ -55,6 +58,33 @@ impl MaintenanceMode {
     #[must_use]
     pub fn covers(&self, workload: &str) -> bool {
         self.until(workload).is_some()
+    }
+
+    /// The command that ends the maintenance of this workload. Its own period and the cluster's are ended separately.
+    #[must_use]
+    pub fn end_command(&self, workload: &str) -> String {
+        let name = service_of_volume(workload).unwrap_or(workload);
+        let of_cluster = self.cluster.as_ref().map(|_| "holdfast maintenance off".to_owned());
+        let own = self.workloads.contains_key(name).then(|| format!("holdfast maintenance off {name}"));
+        of_cluster.into_iter().chain(own).collect::<Vec<_>>().join(" && ")
+    }
+
+    /// Says that the workload is in maintenance, and how to end that.
+    #[must_use]
+    pub fn describe(&self, workload: &str) -> Text {
+        instances::IN_MAINTENANCE.with(&[&workload, &self.end_command(workload)])
+    }
+
+    /// Says that an instance of the workload waits for the end of maintenance, and how to end it.
+    #[must_use]
+    pub fn describe_wait(&self, workload: &str) -> Text {
+        instances::AWAITS_END_OF_MAINTENANCE.with(&[&self.end_command(workload)])
+    }
+
+    /// Says that maintenance keeps the workload down, and how to end it.
+    #[must_use]
+    pub fn describe_outage(&self, workload: &str) -> Text {
+        instances::NO_FAILOVER_IN_MAINTENANCE.with(&[&workload, &self.end_command(workload)])
     }
 }
 
@@ -123,7 +153,12 @@ impl Ledger {
     /// Refuses an order that would lie in wait until the maintenance ends.
     pub(super) fn check_no_maintenance(&self, workload: &str) -> Checked {
         if self.maintenance.covers(workload) {
-            return Err(reject(RejectionReason::NotWanted, maintenance::REFUSED.with(&[&workload])));
+            let message = if self.has(Feature::MaintenanceAdvice) {
+                instances::REFUSED_IN_MAINTENANCE.with(&[&workload, &self.maintenance.end_command(workload)])
+            } else {
+                maintenance::REFUSED.with(&[&workload])
+            };
+            return Err(reject(RejectionReason::NotWanted, message));
         }
         Ok(())
     }

@@ -66,7 +66,8 @@ impl Survey<'_> {
             Kind::Once | Kind::Cron => needless(protection::JOB),
             Kind::Daemon => needless(protection::DAEMON),
             _ if self.ledger.maintenance.covers(&workload.spec.name) => {
-                verdict(State::Suspended, Reporting::Elsewhere, protection::MAINTENANCE.text())
+                let command = self.ledger.maintenance.end_command(&workload.spec.name);
+                verdict(State::Suspended, Reporting::Elsewhere, protection::MAINTENANCE.with(&[&command]))
             }
             _ if self.hosts == 1 => chosen(protection::ONE_HOST),
             _ if self.hosts < REDUNDANT_VOTERS || voters::settings(self.ledger).count == 1 => {

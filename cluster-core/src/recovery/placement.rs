@@ -27,7 +27,7 @@ use crate::{
     },
     text::{
         Text, ToText,
-        catalogue::{general, maintenance, placement, relations},
+        catalogue::{general, placement, relations},
     },
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -343,7 +343,7 @@ pub(crate) fn describe(
         Reason::Apart => {
             relations::MUST_BE_APART.with(&[&loads.rival_on(&workload.spec, id).unwrap_or_default()])
         }
-        Reason::Maintenance => maintenance::MUTED.with(&[&workload.spec.name]),
+        Reason::Maintenance => ledger.maintenance.describe(&workload.spec.name),
         Reason::PortTaken(port) => {
             let by = ledger.placements_on(id).find(|(name, _, placement)| {
                 ledger.workloads[*name].ports_of(placement).values().any(|taken| *taken == port)

@@ -43,6 +43,11 @@ fn subject(workload: Option<&str>) -> String {
     workload.map_or_else(|| "The cluster".to_owned(), or_dash)
 }
 
+/// For messages about a workload, which doesn't say whether its maintenance is its own or the cluster's.
+pub(crate) fn how_to_end(workload: &str) -> String {
+    format!("`holdfast maintenance off {workload}`, or without the name for the cluster's maintenance")
+}
+
 /// Names all that is in maintenance, because the end of one period doesn't end another.
 fn describe(workload: Option<&str>, answer: &SetMaintenanceResponse) -> String {
     let ended = match answer.action() {

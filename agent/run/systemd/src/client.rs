@@ -143,10 +143,12 @@ async fn run_permitted(
                 report::line(format_args!("can't start the path and timer units of {unit}: {error}"));
             }
         }
-        status.update(unit, &state);
         if state.is_being_stopped() && may_be_upgraded() {
-            // Otherwise the checks that fail during a slow stop would restart the unit.
             status.write(Readiness::Starting, maintenance::STOPPED_BY_PACKAGE.with(&[&unit]));
+        } else if state.is_being_stopped() && settings.is_in_maintenance() {
+            status.write(Readiness::Starting, maintenance::UNIT_STOPPED.with(&[&unit]));
+        } else {
+            status.update(unit, &state);
         }
         state = tokio::select! {
             state = follower.changed() => state,

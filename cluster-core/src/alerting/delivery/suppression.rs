@@ -8,10 +8,7 @@ use crate::{
     alerting::{config::Compiled, dead_nodes, matching::value},
     ledger::{Alert, Ledger},
     limits::SENTENCE_BYTES,
-    text::{
-        Text,
-        catalogue::{delivery, maintenance},
-    },
+    text::{Text, catalogue::delivery},
     time::WallTime,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,7 +62,7 @@ impl<'a> Suppression<'a> {
         let workload = alert.labels.get("workload")?;
         let is_muted =
             self.ledger.maintenance.covers(workload) && self.ledger.workloads.contains_key(workload);
-        is_muted.then(|| maintenance::MUTED.with(&[workload]))
+        is_muted.then(|| self.ledger.maintenance.describe(workload))
     }
 
     fn inhibited(&self, id: u64, alert: &Alert) -> Option<Text> {

@@ -72,3 +72,21 @@ fn an_unplaceable_workload_that_stops_serving_has_a_follow_up() {
         assert!(alert.is_some_and(|alert| alert.summary.ends_with(state)), "{:?}", play.trace);
     }
 }
+
+#[test]
+fn an_outage_during_maintenance_names_the_commands_that_end_it() {
+    for (scopes, command) in [
+        (&[None][..], "`holdfast maintenance off`"),
+        (&[Some("counter")], "`holdfast maintenance off counter`"),
+        (&[None, Some("counter")], "`holdfast maintenance off && holdfast maintenance off counter`"),
+    ] {
+        let mut play = cluster();
+        for scope in scopes {
+            play.commit(Body::MaintenanceBegun { workload: scope.map(str::to_owned), for_ms: 600_000 });
+        }
+        let host = play.where_is("counter", 0);
+        play.lose(&[&host]);
+        play.run(60_000);
+        assert!(play.told.len() == 1 && play.told[0].contains(command), "{:?}", play.told);
+    }
+}

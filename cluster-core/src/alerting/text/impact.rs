@@ -70,10 +70,14 @@ impl Impact {
     fn add_missing(&mut self, ledger: &Ledger, workload: &Workload, index: u32, slot: &Slot) {
         let name = &workload.spec.name;
         let instance = instance_name(ledger, name, index);
-        if let DataPlace::AfterLoss { wait: Wait::For { .. }, .. } = ledger.data_place(workload, slot) {
-            self.advice.push(alerts::START_NOW.with(&[name]));
-        }
-        let why = why_it_waits(ledger, workload, slot);
+        let why = if slot.placement.is_none() && ledger.maintenance.covers(name) {
+            Some(ledger.maintenance.describe_wait(name))
+        } else {
+            if let DataPlace::AfterLoss { wait: Wait::For { .. }, .. } = ledger.data_place(workload, slot) {
+                self.advice.push(alerts::START_NOW.with(&[name]));
+            }
+            why_it_waits(ledger, workload, slot)
+        };
         self.advice.extend(why.map(|why| general::DETAIL.with(&[&instance, &why])));
 
         if !workload.spec.is_service() {
@@ -93,8 +97,12 @@ impl Impact {
         let volume = database.volume();
         let name = volume.map_or(database.name(), |volume| volume.service_name);
         if let Some(why) = why_writes_fail(database) {
-            self.down
-                .insert(name.to_owned(), general::REMARK.with(&[&alerts::SERVICE_DOWN.with(&[&name]), &why]));
+            let text = if database.is_down_for_maintenance() {
+                why
+            } else {
+                general::REMARK.with(&[&alerts::SERVICE_DOWN.with(&[&name]), &why])
+            };
+            self.down.insert(name.to_owned(), text);
         } else if let Some(promoted) = database.after_loss_of(node, last_seen_at) {
             self.recovered.insert(0, promoted);
         } else if volume.is_none() && database.workload.desired() > 0 {
@@ -141,6 +149,9 @@ pub(in crate::alerting) fn service_state(workload: &Workload) -> Text {
 fn outage(ledger: &Ledger, name: &str, workload: &Workload, slot: &Slot) -> Text {
     if let Some(placement) = slot.placement.as_ref().filter(|placement| placement.evicted.is_none()) {
         return alerts::DOWN_STARTING.with(&[&name, &ledger.node_name(placement.node)]);
+    }
+    if slot.pinned.is_none() && ledger.maintenance.covers(&workload.spec.name) {
+        return ledger.maintenance.describe_outage(&workload.spec.name);
     }
     match ledger.data_place(workload, slot) {
         DataPlace::AfterLoss { last_sign, wait: Wait::For { since, pause }, .. } if !pause.is_zero() => {

@@ -114,3 +114,13 @@ fn a_crash_long_after_the_majority_returned_is_no_part_of_that_outage() {
     let found = raised(&story, &mut rules, 6_000);
     assert!(!found.iter().any(|alert| alert.starts_with("QuorumLost")), "{found:?}");
 }
+
+#[test]
+fn a_primary_that_is_lost_in_maintenance_names_the_command_that_ends_it() {
+    let mut story = Story::whole(|_| ());
+    story.0.ok(Body::MaintenanceBegun { workload: Some("db".into()), for_ms: 600_000 });
+    story.loses("n1");
+    assert!(story.trouble(Kind::Down).contains("`holdfast maintenance off db`"));
+    story.0.ok(Body::MaintenanceEnded { workload: Some("db".into()), expired: None });
+    assert!(!story.trouble(Kind::Down).contains("maintenance"));
+}

@@ -163,6 +163,9 @@ impl Volume<'_> {
             return (mount == MountState::Unmounted)
                 .then(|| template.with(&[&name, &names(&[primary.node])]));
         }
+        if self.copies.is_down_for_maintenance() {
+            return Some(self.copies.ledger.maintenance.describe_outage(name));
+        }
         if let Some((next, _)) = self.copies.successors().first() {
             return Some(volumes::MOUNTING.with(&[&name, &names(&[next.server.node])]));
         }

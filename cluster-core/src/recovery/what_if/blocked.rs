@@ -13,7 +13,7 @@ use crate::{
     },
     text::{
         Text, ToText,
-        catalogue::{instances, maintenance, relations, status},
+        catalogue::{instances, relations, status},
     },
 };
 
@@ -29,7 +29,8 @@ pub enum Blocked {
     OneServer,
     /// It is a server of a database, and none of the others may become the primary.
     NoPrimary,
-    Maintenance,
+    /// It waits for the end of maintenance. The text says how to end that.
+    Maintenance(Text),
     /// It waits this many milliseconds for its lost host.
     MoveAfter(u64),
     /// Another host lacks its data, or it may still run on the lost one.
@@ -63,11 +64,10 @@ impl ToText for Blocked {
             Self::OwnNode => status::FORECAST_OWN_NODE.text(),
             Self::OneServer => status::FORECAST_ONE_SERVER.text(),
             Self::NoPrimary => status::FORECAST_NO_PRIMARY.text(),
-            Self::Maintenance => maintenance::WAITS.text(),
             Self::MoveAfter(ms) => status::FORECAST_MOVE_AFTER.with(&[&Text::duration(*ms)]),
             Self::Workload(name) => relations::WAITS_FOR.with(&[name]),
             Self::RunFailed => status::FORECAST_RUN_FAILED.text(),
-            Self::Host(why) | Self::NoNode { why, .. } => why.clone(),
+            Self::Maintenance(why) | Self::Host(why) | Self::NoNode { why, .. } => why.clone(),
             Self::Waits => status::FORECAST_WAITS.text(),
         }
     }
@@ -106,7 +106,7 @@ pub(super) fn why_away(
     } else if database.is_some_and(has_primary) {
         Blocked::OneServer
     } else if ledger.maintenance.covers(name) {
-        Blocked::Maintenance
+        Blocked::Maintenance(ledger.maintenance.describe_wait(name))
     } else if database.is_some() {
         Blocked::NoPrimary
     } else if slot_needs::is_move(slot) && circuit_breaker::state(ledger).engaged {
@@ -143,7 +143,7 @@ pub(super) fn why_it_stays(view: &RecoveryView<'_>, workload: &Workload, index: 
         return status::FORECAST_JOB_FINISHES.text();
     }
     if ledger.maintenance.covers(name) {
-        return maintenance::WAITS.text();
+        return ledger.maintenance.describe_wait(name);
     }
     let backup_error = workload.slots.get(&index).and_then(|slot| slot.backup.as_ref()?.error.as_ref());
     backup_error

@@ -176,7 +176,8 @@ fn nothing_moves_before_the_maintenance_expires() {
     let forecast = compare(in_maintenance(3 * MINUTE), Fault::Lost);
     assert_eq!(of(&forecast, "db").away_ms().map(|ms| ms / 1_000), Some(120));
     let forecast = compare(in_maintenance(48 * 60 * MINUTE), Fault::Lost);
-    assert_eq!(of(&forecast, "db").blocked, Some(Blocked::Maintenance));
+    let blocked = of(&forecast, "db").blocked.clone();
+    assert!(matches!(blocked, Some(Blocked::Maintenance(why)) if why.contains("holdfast maintenance off")));
 }
 
 #[test]

@@ -58,4 +58,9 @@ templates! {
     2550 AGENT_GONE "its agent is gone"
     2551 NODE_DEAD "{0} is dead"
     2552 NODE_QUARANTINED "{0} is quarantined"
+    2553 AWAITS_END_OF_MAINTENANCE "waits for the end of maintenance; `{0}` ends it now"
+    2554 IN_MAINTENANCE "{0} is in maintenance, which `{1}` ends"
+    2555 NO_FAILOVER_IN_MAINTENANCE "{0} is down, and doesn't fail over during maintenance: `{1}` ends that"
+    2556 REFUSED_IN_MAINTENANCE "{0} is in maintenance, so it can only be stopped and started; `{1}` ends that"
+    2557 HOW_MAINTENANCE_ENDS "{0}; `{1}` ends the maintenance"
 }

@@ -4,7 +4,7 @@ templates! {
     7000 STOPPED "it is stopped"
     7001 JOB "it is a job, whose run ends with its host"
     7002 DAEMON "each instance belongs to its host"
-    7003 MAINTENANCE "maintenance mode prevents a failover until `holdfast maintenance off`"
+    7003 MAINTENANCE "maintenance mode prevents a failover until `{0}`"
     7004 ONE_HOST "the cluster has only one host"
     7005 TOO_FEW_VOTERS "a failover needs three voters, and the cluster has fewer"
     7006 PINNED "its placement allows no other host"

@@ -248,9 +248,10 @@ impl ApiView<'_> {
             serving::outage(self.ledger, name, self.now)?;
         let why = serving::explain(self.ledger, self.ledger.workloads.get(name)?, index, stage);
         let lasted = Text::duration(self.now.since_ms(since) / 1_000 * 1_000);
-        let text = match is_total {
-            true => checks::NOT_SERVING.with(&[&name, &lasted, &why]),
-            false => checks::INSTANCE_NOT_SERVING.with(&[&name, &lasted, &why, &index]),
+        let text = if is_total {
+            checks::NOT_SERVING.with(&[&name, &lasted, &why])
+        } else {
+            checks::INSTANCE_NOT_SERVING.with(&[&name, &lasted, &why, &index])
         };
         Some((if is_total && is_overdue { v1::Health::Critical } else { v1::Health::Degraded }, text))
     }

@@ -199,7 +199,7 @@ impl ApiView<'_> {
     fn why_it_stays(&self, workload: &Workload, index: u32, slot: &Slot) -> Option<Text> {
         // An order may be left from a move that isn't wanted any more.
         let need = need(self.ledger, workload, index);
-        if let Some(why) = what_it_awaits(&need) {
+        if let Some(why) = what_it_awaits(self.ledger, workload, &need) {
             return Some(why);
         }
         let is_to_move = matches!(need, Need::Evict { .. });
@@ -249,7 +249,8 @@ impl ApiView<'_> {
             .or_else(|| checks::why_not_ready(placement))
             .or_else(|| placement.reload_error().cloned())
             .or_else(|| self.why_it_stays(workload, index, slot))
-            .or_else(before);
+            .or_else(before)
+            .map(|detail| self.with_end_of_maintenance(&workload.spec.name, detail));
         v1::Instance {
             id: (placement.instance.0 != 0).then(|| placement.instance.to_string()),
             index,
@@ -278,6 +279,16 @@ impl ApiView<'_> {
             services: if lost { Vec::new() } else { super::services::of(workload, placement) },
             ..v1::Instance::default()
         }
+    }
+
+    /// Adds how to end the maintenance, if that keeps a stopped instance down.
+    fn with_end_of_maintenance(&self, name: &str, detail: Text) -> Text {
+        let is_held = detail.has(maintenance::HALTED) || detail.has(maintenance::UNIT_STOPPED);
+        if is_held && self.ledger.maintenance.covers(name) {
+            return instances::HOW_MAINTENANCE_ENDS
+                .with(&[&detail, &self.ledger.maintenance.end_command(name)]);
+        }
+        detail
     }
 
     /// Why a running instance has missed its deadline, unless it has been started again since.
@@ -337,6 +348,12 @@ impl ApiView<'_> {
         if let Some(node) = pinned {
             return (v1::InstanceState::Stopped, Some(instances::WAITS_FOR_NODE.with(&[&node.profile.name])));
         }
+        if slot.last != InstanceState::Pending && self.ledger.maintenance.covers(&workload.spec.name) {
+            return (
+                instance_state(slot.last),
+                Some(self.ledger.maintenance.describe_wait(&workload.spec.name)),
+            );
+        }
         let waits = slot.waits_for.and_then(|epoch| {
             let revocation = self.ledger.revocations.get(&epoch)?;
             revocation.safe_at.is_none().then(|| {
@@ -362,12 +379,8 @@ impl ApiView<'_> {
                 (v1::InstanceState::Lost, Some(detail))
             }
             (waits, last) => {
-                let waits = waits.or_else(|| what_it_awaits(&need(self.ledger, workload, index)));
-                let waits = waits.or_else(|| {
-                    let is_held =
-                        last != InstanceState::Pending && self.ledger.maintenance.covers(&workload.spec.name);
-                    is_held.then(|| maintenance::WAITS.text())
-                });
+                let waits = waits
+                    .or_else(|| what_it_awaits(self.ledger, workload, &need(self.ledger, workload, index)));
                 let text = waits.unwrap_or_else(|| self.next_try(workload, slot));
                 (instance_state(last), Some(text))
             }
@@ -416,11 +429,11 @@ impl ApiView<'_> {
     }
 }
 
-fn what_it_awaits(need: &Need) -> Option<Text> {
+fn what_it_awaits(ledger: &ledger::Ledger, workload: &Workload, need: &Need) -> Option<Text> {
     match need {
         Need::AwaitJob { .. } => Some(instances::DRAIN_WAITS.text()),
         Need::AwaitWorkload(other) => Some(relations::WAITS_FOR.with(&[other])),
-        Need::AwaitMaintenance => Some(maintenance::WAITS.text()),
+        Need::AwaitMaintenance => Some(ledger.maintenance.describe_wait(&workload.spec.name)),
         _ => None,
     }
 }

@@ -79,10 +79,10 @@ pub fn add_warnings(ledger: &Ledger, planned: &mut [v1::PlannedChange]) {
                 .push(format!("it is stopped, and stays stopped until `holdfast workload start {name}`"));
         }
         if ledger.maintenance.covers(&change.workload) && change.action() != v1::PlanAction::Unchanged {
-            change.notes.push(
-                "it is in maintenance, so the change waits until that ends, or until `workload start`"
-                    .to_owned(),
-            );
+            let end = ledger.maintenance.end_command(&change.workload);
+            change.notes.push(format!(
+                "it is in maintenance, so the change waits until `{end}`, or until `workload start`"
+            ));
         }
         let missing: BTreeSet<&str> =
             workload.spec.secret_names().filter(|name| !ledger.secrets.values.contains_key(*name)).collect();

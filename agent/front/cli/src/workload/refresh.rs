@@ -82,7 +82,10 @@ pub async fn wait(client: &CliClient, name: &str) -> Result<(), CliError> {
             return Ok(());
         }
         if due > 0 && workload.maintenance_until.is_some() {
-            return Err(CliError::Failed(format!("{shown} is in maintenance, and continues when that ends")));
+            let end = crate::maintenance::how_to_end(&workload.name);
+            return Err(CliError::Failed(format!(
+                "{shown} is in maintenance, and continues when that ends ({end})"
+            )));
         }
         let status = just_started.filter(|_| due == 0).unwrap_or_else(|| {
             format!(

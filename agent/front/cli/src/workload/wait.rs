@@ -97,8 +97,9 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
             && is_updating(&workload)
         {
             return Ok(End::Stopped(format!(
-                "{name} is in maintenance; version {} takes effect when that ends",
-                change.version
+                "{name} is in maintenance; version {} takes effect when that ends ({})",
+                change.version,
+                crate::maintenance::how_to_end(&workload.name)
             )));
         }
         waited = true;

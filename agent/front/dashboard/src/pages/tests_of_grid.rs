@@ -74,7 +74,11 @@ fn each_host_has_a_cell_and_each_exclusion_a_reason() {
 
 #[test]
 fn no_failover_is_promised_during_maintenance() {
-    let mut db = workload("db", ProtectionState::Suspended, &[protection::MAINTENANCE.text()]);
+    let mut db = workload(
+        "db",
+        ProtectionState::Suspended,
+        &[protection::MAINTENANCE.with(&[&"holdfast maintenance off"])],
+    );
     db.maintenance_until = Some(timestamp(1_000));
     for hosts in [3, 200] {
         let mut status = cluster(hosts, vec![db.clone()]);

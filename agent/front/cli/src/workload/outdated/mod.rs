@@ -34,7 +34,8 @@ pub async fn restart(session: &Session, client: &CliClient, dry_run: bool) -> Re
     let workloads = super::all(client).await?;
     let held = workloads.iter().filter(|workload| plan::is_held_by_maintenance(workload));
     notes.extend(held.map(|workload| {
-        format!("{} is outdated, but is skipped because it is in maintenance.", workload.name)
+        let end = crate::maintenance::how_to_end(&workload.name);
+        format!("{} is outdated, but is skipped until its maintenance ends ({end}).", workload.name)
     }));
     notes.iter().for_each(|note| eprintln!("{}", clean(note)));
 
