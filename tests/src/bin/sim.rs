@@ -170,6 +170,7 @@ fn main() -> ExitCode {
     if arguments.options.volume {
         println!("{} mounts, {} flushes", all(|s| s.mounts), all(|s| s.flushes));
     }
+    println!("{} hosts of protected workloads were switched off", all(|s| s.protected_losses));
     if let [only] = outcomes.as_slice() {
         println!("trace {:016x}", only.hash);
     }

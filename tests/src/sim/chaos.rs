@@ -204,6 +204,12 @@ impl World {
         if !self.host(id).up {
             return;
         }
+        self.switch_off(id);
+        let down = self.rng.ms(300, 7_000);
+        self.after(down, Event::Boot { host: id });
+    }
+
+    pub(super) fn switch_off(&mut self, id: NodeId) {
         self.note_voter_restart(id);
         self.stats.host_crashes += 1;
         self.lose_memory(id, false);
@@ -215,8 +221,6 @@ impl World {
             self.guard_ends(id, instance, ran(Cause::GuardLost));
         }
         self.volume.lose_cache(id, &mut self.rng);
-        let down = self.rng.ms(300, 7_000);
-        self.after(down, Event::Boot { host: id });
     }
 
     /// Ends the agent's process. Log entries that weren't synced survive in the page cache: all of them, some, or none.
@@ -302,7 +306,7 @@ impl World {
         }
     }
 
-    fn order(&mut self, body: Body) {
+    pub(super) fn order(&mut self, body: Body) {
         let at = self.hosts.values().filter(|h| h.agent.is_some() && !h.paused).map(|h| h.id);
         let at: Vec<NodeId> = at.collect();
         let Some(host) = self.rng.pick(&at) else { return };

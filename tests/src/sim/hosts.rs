@@ -104,6 +104,9 @@ impl World {
             self.guard_ends(id, instance, ran(Cause::Deadline));
             return;
         }
+        if self.hangs_at_start == Some(guard.key.0.as_str()) {
+            return;
+        }
         if guard.key.0 == volume::SERVICE && !self.volume.admit(id, instance) {
             return self.guard_ends(id, instance, Ending::StartFailed("the volume isn't mounted".into()));
         }

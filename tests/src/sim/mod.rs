@@ -12,6 +12,7 @@ mod agent;
 pub mod blocks;
 mod chaos;
 pub mod check;
+mod claims;
 mod clock;
 mod database;
 pub(crate) mod genesis;

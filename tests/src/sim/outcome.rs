@@ -1,7 +1,7 @@
 //! Runs one simulation from its seed to its outcome: the faults, the time to recover, and the verdict.
 
 use super::{
-    Options,
+    Break, Options,
     agent::Agent,
     check::{self, Violation},
     volume,
@@ -46,6 +46,8 @@ pub struct Stats {
     /// Of the volume.
     pub mounts: u64,
     pub flushes: u64,
+    /// Hosts that were switched off under a protected workload.
+    pub protected_losses: u64,
 }
 
 /// The outcome of a run.
@@ -83,6 +85,9 @@ pub fn run(seed: u64, options: &Options) -> Outcome {
     if world.violation.is_none() {
         world.violation = world.final_verdict().err();
     }
+    if world.violation.is_none() && options.put_back == Break::Nothing {
+        world.test_claims(seed);
+    }
     world.stats.starts = world.at_most_once.starts;
     Outcome { seed, violation: world.violation, hash: world.hash, stats: world.stats }
 }
@@ -95,7 +100,7 @@ impl World {
             .any(|(epoch, r)| epoch.is_long() && r.safe_at.is_none())
     }
 
-    fn leading_agent(&self) -> Option<&Agent> {
+    pub(super) fn leading_agent(&self) -> Option<&Agent> {
         self.hosts.values().filter_map(|host| host.agent.as_ref()).find(|agent| agent.raft.leads())
     }
 

@@ -7,7 +7,7 @@ use super::{
     Options, Stats,
     agent::{Agent, Disk, Env, Input, Msg, Out},
     chaos::Later,
-    check::{self, Acknowledged, AtMostOnce, Confirmed, Violation},
+    check::{self, Acknowledged, AtMostOnce, Confirmed, HonestHealth, Violation},
     clock::Clock,
     database::DatabaseWorld,
     genesis,
@@ -99,6 +99,10 @@ pub(super) struct World {
     pub(super) at_most_once: AtMostOnce,
     pub acknowledged: Acknowledged,
     confirmed: Confirmed,
+    pub honest_health: HonestHealth,
+    pub health_observed_at: Instant,
+    /// The guards of this workload never start its process.
+    pub hangs_at_start: Option<&'static str>,
     pub violation: Option<Violation>,
     pub hash: u64,
     pub long_lease_expired_at: Option<Instant>,
@@ -139,6 +143,9 @@ impl World {
             at_most_once: AtMostOnce::default(),
             acknowledged: Acknowledged::new(beginning),
             confirmed: Confirmed::default(),
+            honest_health: HonestHealth::default(),
+            health_observed_at: Instant::ZERO,
+            hangs_at_start: None,
             violation: None,
             long_lease_expired_at: None,
             hash: 0xcbf2_9ce4_8422_2325,
@@ -190,6 +197,7 @@ impl World {
             let event = self.events.remove(&id).expect("each event is queued once");
             self.record_event(&event);
             self.handle(*event);
+            self.observe_health();
         }
     }
 

@@ -4,6 +4,7 @@ mod acknowledged;
 mod at_most_once;
 mod confirmed;
 mod database_recovers;
+mod honest_health;
 mod it_ends;
 mod quorum;
 
@@ -11,6 +12,7 @@ pub use acknowledged::Acknowledged;
 pub use at_most_once::AtMostOnce;
 pub use confirmed::Confirmed;
 pub use database_recovers::database_recovers;
+pub use honest_health::{HonestHealth, NOTICED_WITHIN, looks_healthy};
 pub use it_ends::{has_wanted_voters, it_ends, nothing_is_left};
 pub use quorum::committed_by_quorum;
 
