@@ -3,6 +3,7 @@
 use super::{
     super::{Copies, HEALS, Shown},
     HOSTS, Step,
+    claims::HealthWatch,
 };
 use crate::lab::{
     Lab, LabError,
@@ -30,6 +31,7 @@ pub struct Desk<'l> {
     lost: Option<usize>,
     /// The host whose directory has the newest rows, after the service has run there by hand.
     pub used_by_hand: Option<usize>,
+    health: HealthWatch,
     script: String,
 }
 
@@ -45,6 +47,7 @@ impl<'l> Desk<'l> {
             source: 1,
             lost: None,
             used_by_hand: None,
+            health: HealthWatch::default(),
             script: String::new(),
         }
     }
@@ -53,7 +56,7 @@ impl<'l> Desk<'l> {
     pub fn perform(&mut self, step: Step) -> Result<(), LabError> {
         let done = step(self).and_then(|()| self.await_service());
         let lost = fs::read_to_string(self.lab.directory().join("lost")).map(LabError::Failed);
-        lost.map_or(done, Err)
+        lost.map_or(self.health.verdict().and(done), Err)
             .map_err(|error| LabError::Failed(format!("{error}, after these commands:\n{}", self.script)))
     }
 
@@ -192,14 +195,25 @@ impl<'l> Desk<'l> {
     }
 
     pub fn await_rows(&self) -> Result<(), LabError> {
-        let confirmed = || fs::metadata(self.lab.directory().join("confirmed")).map_or(0, |file| file.len());
-        let before = confirmed();
+        let before = self.confirmed_bytes();
         wait_until("further confirmed rows", HEALS, || {
-            (confirmed() > before).then_some(()).ok_or_else(|| "none".to_owned())
+            self.observe_health();
+            (self.confirmed_bytes() > before).then_some(()).ok_or_else(|| "none".to_owned())
         })
     }
 
+    fn confirmed_bytes(&self) -> u64 {
+        fs::metadata(self.lab.directory().join("confirmed")).map_or(0, |file| file.len())
+    }
+
+    /// For each wait during which the service should confirm rows. The end of the step has the verdict.
+    pub fn observe_health(&self) {
+        let is_healthy = self.lab.status(self.asked()).is_ok_and(|status| status.health == "healthy");
+        self.health.observe(is_healthy, self.confirmed_bytes());
+    }
+
     fn advice_or_settled(&self) -> Result<Option<String>, String> {
+        self.observe_health();
         let shown: Shown = self.lab.workload(self.asked(), &self.name)?;
         if let Some(command) = shown.volume.as_ref().and_then(|volume| self.advice(&volume.copies)) {
             return Ok(Some(command));

@@ -12,6 +12,7 @@ use std::{fs, thread::sleep, time::Duration};
 pub const SUBJECT: Subject = Subject {
     needs_engines: false,
     begin,
+    trials: super::trials::ALL,
     steps: &[
         ("change the file", change),
         ("add or remove copies", toggle_copies),
@@ -33,9 +34,14 @@ fn begin(desk: &mut Desk<'_>) -> Result<(), LabError> {
 
 /// `data` has the further keys of that section. Returns the file's path.
 fn write_file(desk: &mut Desk<'_>, data: Option<&str>) -> Result<String, LabError> {
+    let text = file_text(desk, "python3", data);
+    desk.write("app.toml", &text)
+}
+
+pub fn file_text(desk: &Desk<'_>, interpreter: &str, data: Option<&str>) -> String {
     let (results, path) = (desk.lab.directory(), desk.lab.disk().join("app"));
     let mut text = format!(
-        "[workload.{}]\nexec.command = [\"python3\", \"-S\", {:?}, {path:?}, {results:?}]\nexec.env.RELEASE = \"{}\"\n",
+        "[workload.{}]\nexec.command = [{interpreter:?}, \"-S\", {:?}, {path:?}, {results:?}]\nexec.env.RELEASE = \"{}\"\n",
         desk.name,
         results.join("rows.py"),
         desk.release
@@ -43,7 +49,7 @@ fn write_file(desk: &mut Desk<'_>, data: Option<&str>) -> Result<String, LabErro
     if let Some(keys) = data {
         text += &format!("data = {{ path = {path:?}, copies = {}, size = \"64MiB\"{keys} }}\n", desk.copies);
     }
-    desk.write("app.toml", &text)
+    text
 }
 
 /// Adds `copies` if a refusal says so.

@@ -1,12 +1,15 @@
 //! Draws what operators do to a service with data, and mixes in lost hosts and interrupted commands. After each step, the
 //! service has every confirmed row, or it doesn't run and a message names a command that brings it back with them.
 //!
-//! No step needs to lose a row. Each begins with a service that runs, and with all hosts.
+//! No step needs to lose a row. Each begins with a service that runs, and with all hosts. `claims` checks the
+//! health and the protection that the cluster reports meanwhile.
 
+mod claims;
 mod desk;
 mod directory;
 mod project;
 mod steps;
+mod trials;
 
 use crate::lab::{
     LabError,
@@ -28,6 +31,8 @@ struct Subject {
     needs_engines: bool,
     begin: Step,
     steps: &'static [(&'static str, Step)],
+    /// Slow steps with which each cluster ends, except in the short form.
+    trials: &'static [(&'static str, Step)],
 }
 
 pub fn with_directory(report: &mut Report, count: usize) -> Result<(), LabError> {
@@ -51,8 +56,10 @@ fn run(subject: &Subject, report: &mut Report, count: usize) -> Result<(), LabEr
             lab.found()?;
             let mut desk = Desk::new(lab, engines);
             desk.perform(subject.begin)?;
-            for _ in first..count.min(first + STEPS_PER_CLUSTER) {
-                let (label, step) = chosen[random::in_range(0..chosen.len())];
+            let numbers = first..count.min(first + STEPS_PER_CLUSTER);
+            let drawn = numbers.map(|_| chosen[random::in_range(0..chosen.len())]);
+            let trials = if report.ask.short { &[] } else { subject.trials };
+            for (label, step) in drawn.chain(trials) {
                 desk.note(&format!("# {label}"));
                 desk.perform(*step)?;
                 report.add(Run::new(*label));

@@ -12,6 +12,7 @@ use std::fs;
 pub const SUBJECT: Subject = Subject {
     needs_engines: true,
     begin,
+    trials: &[],
     steps: &[
         ("change the file", change),
         ("delete, and apply on any host", delete_and_apply),

@@ -2,6 +2,7 @@
 
 RESULTS is outside of the volume. Its file `confirmed` gets each row after the sync. If a confirmed row is missing at a start,
 the service describes that in `lost`. The file `order` says `write`, `pause` or `ruin`, and `state` has the answer.
+A start hangs while the file `hang` exists.
 """
 
 import os
@@ -12,6 +13,8 @@ from pathlib import Path
 DATA, RESULTS = Path(sys.argv[1]), Path(sys.argv[2])
 APPEND = os.O_WRONLY | os.O_CREAT | os.O_APPEND
 
+while (RESULTS / "hang").exists():
+    time.sleep(0.1)
 DATA.mkdir(exist_ok=True)
 rows, confirmed = os.open(DATA / "rows", APPEND), os.open(RESULTS / "confirmed", APPEND)
 directory = os.open(DATA, os.O_RDONLY)

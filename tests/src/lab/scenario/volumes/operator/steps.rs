@@ -1,6 +1,6 @@
 //! What an operator does with any kind of workload.
 
-use super::{HOSTS, Step, desk::Desk};
+use super::{HOSTS, Step, claims, desk::Desk};
 use crate::lab::{LabError, random};
 use std::{thread::sleep, time::Duration};
 
@@ -51,7 +51,11 @@ fn drain(desk: &mut Desk<'_>) -> Result<(), LabError> {
 }
 
 fn lose_host(desk: &mut Desk<'_>) -> Result<(), LabError> {
-    desk.lose(desk.service_host()?)?;
+    let host = desk.service_host()?;
+    if claims::protection(desk).map_err(LabError::Failed)?.state == "protected" {
+        return claims::expect_failover(desk, host);
+    }
+    desk.lose(host)?;
     sleep(Duration::from_secs(4));
     Ok(())
 }
