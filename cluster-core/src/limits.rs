@@ -79,6 +79,8 @@ pub const SECRET_BYTES: usize = 64 << 10;
 /// The number of secrets, and their encrypted size together. Further ones are refused.
 pub const SECRETS_MAX: usize = 1_000;
 pub const SECRETS_BYTES: usize = 4 << 20;
+/// The earlier values of one secret that are kept for services. Beyond that, the oldest one is dropped with an event.
+pub const EARLIER_VALUES_MAX: usize = 3;
 
 /// One file whose content is in the ledger. A larger one is refused.
 pub const FILE_BYTES: usize = 256 << 10;

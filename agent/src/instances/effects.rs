@@ -34,9 +34,15 @@ impl Instances {
                     self.report(*report);
                 }
             }
-            Effect::Reload { instance, order, spec } => {
+            Effect::Reload { instance, order, spec, started_with } => {
                 let wanted = host.wanted_of(instance)?;
-                self.files.reload(order, *spec, wanted, self.guards.target(instance, &wanted.spec));
+                self.files.reload(
+                    order,
+                    *spec,
+                    wanted,
+                    self.guards.target(instance, &wanted.spec),
+                    started_with,
+                );
             }
             Effect::SetStop { instance, recovery, sets_signal } => {
                 self.guards.set_stop(instance, &recovery, sets_signal)

@@ -35,18 +35,21 @@ impl Files {
         said.filtered(|said| self.secrets.borrow().mask(spec.secret_names(), said))
     }
 
-    /// Answers at once if the workload has no files, and had none on this host.
+    /// Answers at once if the workload has no files, had none on this host, and has no choice of values.
     pub fn install(
         &mut self,
         instance: InstanceId,
         spec: WorkloadSpec,
         wanted: &Wanted,
     ) -> Option<Event<'static>> {
-        if spec.files.is_empty() && self.store.paths_of(&spec.name).is_empty() {
+        if spec.files.is_empty()
+            && self.store.paths_of(&spec.name).is_empty()
+            && wanted.provision.last_good.is_none()
+        {
             let secrets_through = self.secrets.borrow().newest_of(spec.loaded_secrets());
             return Some(Event::Installed(
                 instance,
-                Ok(Installed { has_changed_files: false, secrets_through }),
+                Ok(Installed { secrets_through, ..Installed::default() }),
             ));
         }
         let work = self.installation(spec, wanted).before_start();
@@ -55,9 +58,18 @@ impl Files {
     }
 
     /// Without a target, the instance has just exited.
-    pub fn reload(&mut self, order: u64, spec: WorkloadSpec, wanted: &Wanted, target: Option<Target>) {
+    pub fn reload(
+        &mut self,
+        order: u64,
+        spec: WorkloadSpec,
+        wanted: &Wanted,
+        target: Option<Target>,
+        started_with: Option<u64>,
+    ) {
         let (installation, running) = (self.installation(spec, wanted), wanted.spec.clone());
-        let work = async move { installation.reload(running, target.ok_or(files::EXITED.text())?).await };
+        let work = async move {
+            installation.reload(running, target.ok_or(files::EXITED.text())?, started_with).await
+        };
         self.jobs.spawn(async move { Event::Reloaded { order, result: to_its_end(work).await } });
     }
 
@@ -71,6 +83,7 @@ impl Files {
             values: self.secrets.borrow().clone(),
             spec,
             process: Process::of(wanted),
+            provision: wanted.provision.clone(),
         }
     }
 }

@@ -58,8 +58,9 @@ impl Guards {
 
     fn spec_without_driver(&self, launch: &Launch, wanted: &Wanted) -> GuardSpec {
         let (spec, placement) = (&wanted.spec, launch.placement);
+        let variables = holdfast_workload::files::variables_with(spec, &launch.earlier_secrets);
         let secrets =
-            spec.exec.secrets.iter().map(|(name, secret)| (name.clone(), secret_directory::resolved(secret)));
+            variables.iter().map(|(name, secret)| (name.clone(), secret_directory::resolved(secret)));
         GuardSpec {
             instance: launch.instance,
             workload: spec.name.clone(),

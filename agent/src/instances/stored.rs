@@ -2,7 +2,7 @@
 //! it restarts what crashes, and starts replicas and daemons after a boot.
 
 use cluster_core::{
-    host::{Current, Key, Rules, Stored, Wanted, WantedAddress},
+    host::{Current, Key, Provision, Rules, Stored, Wanted, WantedAddress},
     ids::{BootId, Generation},
     instance::Placement,
     ledger::{Restoring, WorkloadSpec},
@@ -47,6 +47,8 @@ struct StoredWanted {
     maintenance_until: Option<WallTime>,
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     is_halted: bool,
+    #[serde(default, skip_serializing_if = "Provision::is_empty")]
+    provision: Provision,
 }
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -196,6 +198,7 @@ impl StoredInstance {
             addresses: wanted.addresses.clone(),
             maintenance_until: wanted.maintenance_until,
             is_halted: wanted.is_halted,
+            provision: wanted.provision.clone(),
             process: Process::of(wanted),
             data: data.cloned(),
         };
@@ -221,6 +224,7 @@ impl StoredInstance {
             addresses: wanted.addresses,
             maintenance_until: wanted.maintenance_until,
             is_halted: wanted.is_halted,
+            provision: wanted.provision,
             current: Current::default(),
         }
     }

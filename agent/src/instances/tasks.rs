@@ -75,6 +75,10 @@ pub fn start(
         Examiner::new(local.clone(), store.clone(), base.vault.values(), found).run(),
         &base.requests,
     );
+    tasks.spawn_on(
+        holdfast_workload::files::watch::run(local.clone(), store.clone(), base.vault.values()),
+        &base.requests,
+    );
     tasks.spawn_on(holdfast_probes::outdated::watch(local.clone()), &base.requests);
     tasks.spawn_on(holdfast_probes::inventory::watch(local.clone()), &base.requests);
     let setup = Setup {

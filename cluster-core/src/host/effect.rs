@@ -36,6 +36,8 @@ pub enum Effect {
         instance: InstanceId,
         order: u64,
         spec: Box<WorkloadSpec>,
+        /// The version up to which the instance had the secrets at its start. `None`: a reload can't become a restart.
+        started_with: Option<u64>,
     },
     /// Tell the guard the time-out for a stop, and perhaps the signal.
     SetStop {
@@ -87,6 +89,8 @@ pub struct Launch {
     pub freeze_for_ms: u64,
     /// A unit that runs already has older files.
     pub has_new_files: bool,
+    /// As `Installed::earlier_secrets`.
+    pub earlier_secrets: BTreeMap<String, u64>,
 }
 
 impl Launch {

@@ -38,10 +38,10 @@ pub enum Event<'l> {
     Server(InstanceId, Box<ServerReport>),
     /// How many of its processes the kernel has killed for lack of memory, in all.
     MemoryKills(InstanceId, u32),
-    /// Answers `Effect::Reload`, with the highest version of the secrets in the files.
+    /// Answers `Effect::Reload`.
     Reloaded {
         order: u64,
-        result: Result<u64, Text>,
+        result: Result<Reloaded, Text>,
     },
     /// Something that only the ledger needs to know, such as a new snapshot.
     News(InstanceId, Report),
@@ -91,11 +91,23 @@ pub struct StartFacts {
     pub taken_ports: BTreeMap<String, Option<u16>>,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Installed {
     pub has_changed_files: bool,
     /// The highest version of the secrets that the instance gets.
     pub secrets_through: u64,
+    /// The versions of the secrets of which the instance gets the last good value.
+    pub earlier_secrets: BTreeMap<String, u64>,
+    /// Why the newest values failed their check, if they were tried.
+    pub refusal: Option<Text>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reloaded {
+    /// With the highest version of the secrets in the files.
+    Done { secrets_through: u64 },
+    /// The new files have passed their check, but the service reads this one only at its start.
+    NeedsRestart { path: String },
 }
 
 /// Its texts have no secrets.

@@ -21,6 +21,7 @@ mod isolation;
 mod leases;
 mod maintenance;
 mod memory_kills;
+mod provision;
 mod reloads;
 mod reports;
 mod servers;
@@ -35,9 +36,12 @@ mod wanted;
 pub use addresses::{AddressOrder, WantedAddress};
 pub use effect::{Effect, LastSnapshot, Launch, Notice};
 pub use ends::RecordedEnd;
-pub use event::{CheckResult, ClientNews, Event, Exited, Findings, Found, Installed, Observed, StartFacts};
+pub use event::{
+    CheckResult, ClientNews, Event, Exited, Findings, Found, Installed, Observed, Reloaded, StartFacts,
+};
 pub use instance::Process;
 pub use isolation::Stored;
+pub use provision::{LastGood, Provision};
 pub use status::Supervised;
 pub use wanted::{Current, Wanted};
 

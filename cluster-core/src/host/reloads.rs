@@ -1,9 +1,9 @@
 //! Carries out the reloads that the ledger orders, and reports their results.
 
-use super::{Effect, Host, Key, Turn, Wanted, slots::SlotRecord, wanted::newest_secret};
+use super::{Effect, Host, Key, Reloaded, Turn, Wanted, slots::SlotRecord, wanted::newest_secret};
 use crate::{
     ids::InstanceId,
-    ledger::{self, Ledger, Report, Workload, WorkloadSpec},
+    ledger::{self, Feature, Ledger, Report, Workload, WorkloadSpec},
     text::{Text, catalogue::files},
     time::Instant,
 };
@@ -18,13 +18,15 @@ pub(super) struct ReloadOrder {
     id: u64,
     spec: WorkloadSpec,
     secrets_through: u64,
+    started_with: Option<u64>,
 }
 
 impl ReloadOrder {
     pub fn of(ledger: &Ledger, workload: &Workload, placement: &ledger::Placement) -> Option<Box<Self>> {
         let Some(ledger::Reload::Ordered { order, version }) = placement.reload else { return None };
         let spec = workload.spec_at(version).clone();
-        Some(Box::new(Self { id: order, secrets_through: newest_secret(ledger, &spec), spec }))
+        let started_with = ledger.has(Feature::RestartForFiles).then_some(placement.secrets.in_variables);
+        Some(Box::new(Self { id: order, started_with, secrets_through: newest_secret(ledger, &spec), spec }))
     }
 }
 
@@ -32,7 +34,7 @@ impl ReloadOrder {
 #[derive(Debug)]
 pub(super) struct Reload {
     order: u64,
-    result: Option<Result<u64, Text>>,
+    result: Option<Result<Reloaded, Text>>,
     reported_at: Option<Instant>,
 }
 
@@ -44,7 +46,9 @@ impl SlotRecord {
     /// The ledger is about to record a reload that has succeeded, so the earlier files must not come back.
     pub fn spec_of_files<'w>(&self, wanted: &'w Wanted) -> &'w WorkloadSpec {
         match (&self.reload, &wanted.current.reload) {
-            (Some(Reload { order, result: Some(Ok(_)), .. }), Some(ordered)) if *order == ordered.id => {
+            (Some(Reload { order, result: Some(Ok(Reloaded::Done { .. })), .. }), Some(ordered))
+                if *order == ordered.id =>
+            {
                 &ordered.spec
             }
             _ => &wanted.spec,
@@ -82,7 +86,12 @@ impl Host {
         if !self.instances[&instance].serves() || !has_secrets {
             return None;
         }
-        turn.emit(Effect::Reload { instance, order: order.id, spec: Box::new(order.spec.clone()) });
+        turn.emit(Effect::Reload {
+            instance,
+            order: order.id,
+            spec: Box::new(order.spec.clone()),
+            started_with: order.started_with,
+        });
         Some(reload)
     }
 
@@ -91,12 +100,19 @@ impl Host {
             && reported_at.is_none_or(|at| turn.now.raw.since(at) >= REPORT_AGAIN)
         {
             *reported_at = Some(turn.now.raw);
-            let report = Report::Reloaded { order: *order, result: result.clone() };
+            let order = *order;
+            let report = match result.clone() {
+                Ok(Reloaded::Done { secrets_through }) => {
+                    Report::Reloaded { order, result: Ok(secrets_through) }
+                }
+                Ok(Reloaded::NeedsRestart { path }) => Report::ReloadNeedsRestart { order, path },
+                Err(why) => Report::Reloaded { order, result: Err(why) },
+            };
             self.report(turn, key, self.wanted[key].generation, InstanceId(0), report);
         }
     }
 
-    pub(super) fn reloaded(&mut self, turn: &mut Turn<'_>, order: u64, result: &Result<u64, Text>) {
+    pub(super) fn reloaded(&mut self, turn: &mut Turn<'_>, order: u64, result: &Result<Reloaded, Text>) {
         let reloads = self.slots.values_mut().filter_map(|slot| slot.reload.as_mut());
         reloads
             .filter(|reload| reload.order == order)

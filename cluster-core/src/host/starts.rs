@@ -102,6 +102,7 @@ impl Host {
             lease_ms: if placement.epoch.is_long() { LONG_LEASE_MS } else { self.rules.lease_ms },
             freeze_for_ms: if may_pause { wanted.spec.freeze_for_ms() } else { 0 },
             has_new_files: installed.has_changed_files,
+            earlier_secrets: installed.earlier_secrets,
         };
         let data_path = wanted.spec.storage.snapshots().map(|data| data.path.clone());
         let instance = self.instance_mut(id);
@@ -112,6 +113,9 @@ impl Host {
         turn.emit(Effect::Launch(launch));
         if installed.secrets_through > 0 {
             self.report_of(turn, id, Report::SecretsLoaded { through: installed.secrets_through });
+        }
+        if let Some(reason) = installed.refusal {
+            self.report_of(turn, id, Report::SecretsRefused { reason });
         }
         turn.has_changes = true;
         Ok(())

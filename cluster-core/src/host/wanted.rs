@@ -1,6 +1,6 @@
 //! What the ledger wants of one slot on this host.
 
-use super::{WantedAddress, reloads::ReloadOrder};
+use super::{Provision, WantedAddress, reloads::ReloadOrder};
 use crate::{
     ids::{Generation, NodeId},
     instance::{Placement, Policy},
@@ -32,6 +32,7 @@ pub struct Wanted {
     pub maintenance_until: Option<WallTime>,
     /// Its instance has exited during the maintenance.
     pub is_halted: bool,
+    pub provision: Provision,
     pub current: Current,
 }
 
@@ -86,6 +87,7 @@ impl Wanted {
             addresses: WantedAddress::all(ledger, workload, me),
             maintenance_until: ledger.maintenance.until(&spec.name).filter(|_| may_halt),
             is_halted: placement.halted_version == Some(placement.version),
+            provision: Provision::of(ledger, workload),
             current: Current::of(placed),
         }
     }

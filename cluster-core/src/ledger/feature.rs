@@ -156,6 +156,8 @@ features! {
         DamagedCopies,
         /// Hosts report differences from the running host, unreplicated writes and changed files.
         HostObservations,
+        /// A service keeps the last good values of its secrets until it has accepted the new ones.
+        LastGoodSecrets,
         /// An order to restore a snapshot lasts until an instance has started with that snapshot.
         LastingRestores,
         /// Hosts report their images and directories, and the first start of a volume is decided from these reports.
@@ -175,6 +177,10 @@ features! {
         RiskAlerts,
         /// The ledger records since when instances don't serve, and a failure once that has passed its deadline.
         ServingDeadlines,
+        /// A reload becomes a restart if the service reads a changed file only at its start.
+        RestartForFiles,
+        /// The ledger records the owner and mode that the files of a workload inherit on all hosts.
+        SharedFileAccess,
         /// The standby of a database or a volume starts again on its node while that is quarantined.
         StandbysInQuarantine,
     }

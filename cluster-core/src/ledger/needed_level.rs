@@ -3,7 +3,7 @@
 
 use super::{
     AccessChange, BackupSpec, Body, KeepLonger, Method, Probe, READY_CHECK, Report, RoleChange, SavedContent,
-    Secret, SendOutcome, WorkloadSpec,
+    Secret, SecretChange, SendOutcome, WorkloadSpec,
 };
 
 impl Body {
@@ -52,6 +52,7 @@ impl Body {
             | Self::InstanceOverdue { .. }
             | Self::ClusterStopOrdered
             | Self::ClusterStopAdvanced
+            | Self::SecretChanged(SecretChange::Accepted { .. })
             | Self::ClusterStarted => 5,
             Self::SecretChanged(_)
             | Self::HostExamined { .. }
@@ -142,6 +143,7 @@ impl Body {
 impl Report {
     fn needed_level(&self) -> u16 {
         match self {
+            Self::SecretsRefused { .. } | Self::ReloadNeedsRestart { .. } | Self::FileAccess { .. } => 5,
             Self::DataLinks { .. }
             | Self::SecretsLoaded { .. }
             | Self::Reloaded { .. }
@@ -228,7 +230,9 @@ impl SendOutcome {
 
 impl SavedContent {
     fn needs_level_5(&self) -> bool {
-        self.workloads.values().any(|workload| workload.directory.is_some())
+        self.workloads.values().any(|workload| {
+            workload.directory.is_some() || workload.rotation.is_some() || !workload.file_access.is_empty()
+        }) || self.secrets.values().any(|secret| !secret.earlier.is_empty())
             || self.failures.values().any(|failure| failure.method == Method::Deadline)
     }
 

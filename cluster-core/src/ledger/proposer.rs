@@ -55,6 +55,7 @@ impl Body {
             | Self::FailureUnrecoverable { .. }
             | Self::FailureDiagnosed { .. }
             | Self::UpdateFinished { .. }
+            | Self::SecretChanged(SecretChange::Accepted { .. })
             | Self::PreparationOrdered { .. }
             | Self::RunDue { .. }
             | Self::ClusterStopAdvanced

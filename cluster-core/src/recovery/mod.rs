@@ -129,6 +129,8 @@ enum Wait {
     Unhealthy(u64, WallTime),
     /// A replaced instance without health checks runs since then.
     Healthy(Generation),
+    /// An instance without health checks has run with new values of secrets since this time.
+    Trial(Generation, WallTime),
     /// This host, which has the newest data of an instance, was lost at this time.
     Host(NodeId, WallTime),
     /// The last snapshot of a running instance, or the last attempt to write one.
@@ -229,6 +231,7 @@ enum Key {
     Release(NodeId),
     EndLease(LeaseEpoch),
     Update(String, u64),
+    AcceptSecrets(String, Generation),
     Run(String),
     FailRun(String),
     Keep(String, u32, u64),
@@ -319,6 +322,7 @@ impl Recovery {
         round.decide_volumes();
         round.open_node_failures();
         round.decide_updates();
+        round.decide_rotations();
         round.decide_deadlines();
         round.decide_slots();
         round.record_missed_deadlines(wall, *self.leads_since.get_or_insert(now));

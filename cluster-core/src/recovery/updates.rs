@@ -12,7 +12,7 @@ use crate::{
     database::volume::Volume,
     ledger::{
         Action, Body, Cause, FailedUpdate, InstanceState, Ledger, Mark, Placement, Preparation, Readiness,
-        Slot, Update, Workload,
+        SecretChange, Slot, Update, Workload,
     },
     text::{
         Text, ToText,
@@ -75,6 +75,25 @@ impl Round<'_, '_> {
                 let (name, to) = (name.to_owned(), Some(workload.good_version));
                 let failed = Some(FailedUpdate { version, reason });
                 self.propose(key, Body::WorkloadRolledBack { name, to, failed });
+            }
+        }
+    }
+
+    /// Records that a service has accepted new values of its secrets, once an instance serves with them.
+    pub(super) fn decide_rotations(&mut self) {
+        let ledger = self.view.ledger;
+        for (name, workload) in ledger.workloads.marked(Mark::Rotating) {
+            let on_trial =
+                workload.placed().filter(|placed| !ledger.values_on_trial(workload, placed).is_empty());
+            let serving =
+                on_trial.filter_map(|placed| Some((placed, placed.serves_since(workload.spec_of(placed))?)));
+            let Some((placement, serves_since)) = serving.min_by_key(|(_, since)| *since) else { continue };
+            let generation = placement.generation;
+            if !workload.spec_of(placement).checks.is_empty()
+                || self.has_lasted(Wait::Trial(generation, serves_since), serves_since, SETTLED_AFTER)
+            {
+                let change = SecretChange::Accepted { workload: name.to_owned(), generation, serves_since };
+                self.propose(Key::AcceptSecrets(name.to_owned(), generation), Body::SecretChanged(change));
             }
         }
     }

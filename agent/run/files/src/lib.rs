@@ -3,6 +3,7 @@
 
 mod digest;
 mod download;
+mod inspection;
 mod location;
 mod preview;
 mod store;
@@ -12,7 +13,8 @@ mod transaction;
 mod wanted;
 
 pub use download::DownloadError;
+pub use inspection::{Condition, Inspection};
 pub use preview::Preview;
 pub use store::Store;
 pub use transaction::{FileError, Transaction};
-pub use wanted::{Content, WantedFile};
+pub use wanted::{Content, Inheritance, WantedFile};

@@ -1,12 +1,17 @@
 //! `data_dir/files`: which workloads have installed which files, the files that they have replaced, and downloads.
 
-use crate::{digest, wanted::Attributes};
+use crate::{
+    digest,
+    location::Present,
+    wanted::{Attributes, WantedFile},
+};
 use holdfast_common::{StorageError, files};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     io::{self, Seek as _},
+    os::unix::fs::symlink,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
@@ -16,8 +21,12 @@ const FORMAT: u32 = 1;
 const RECORDS: &str = "records";
 /// The file that was at each path before Holdfast first replaced it.
 pub(crate) const ORIGINALS: &str = "originals";
-/// The last manually edited version of each file.
+/// The files that were changed on this host, before Holdfast overwrote or removed them.
 pub(crate) const EDITED: &str = "edited";
+/// Replaced files whose record had no checksum. They may have been changed, but usually just have an older secret.
+pub(crate) const UNVERIFIED: &str = "unverified";
+/// How many earlier copies of one file are kept beside the newest.
+pub(crate) const EARLIER_COPIES_MAX: usize = 9;
 
 /// What is known about one path.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +37,12 @@ pub(crate) struct Record {
     pub original: Original,
     /// The SHA-256 of what was last installed, unless that has a secret.
     pub installed: Option<String>,
+    /// For a file with a secret, a checksum of its path and that SHA-256. Releases before 0.4 recorded none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fingerprint: Option<String>,
+    /// The owner and mode with which it was last installed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attributes: Option<Attributes>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +58,44 @@ pub(crate) enum Original {
 
 impl Record {
     pub fn new(path: &str, original: Original) -> Self {
-        Self { format: FORMAT, path: path.to_owned(), workloads: BTreeSet::new(), original, installed: None }
+        Self {
+            format: FORMAT,
+            path: path.to_owned(),
+            workloads: BTreeSet::new(),
+            original,
+            installed: None,
+            fingerprint: None,
+            attributes: None,
+        }
+    }
+
+    /// The record once the path has the content of `file`.
+    pub fn with_content_of(self, file: &WantedFile) -> Self {
+        let sha256 = file.sha256();
+        let fingerprint = file.is_secret().then(|| self.fingerprint_of(&sha256));
+        Self { installed: (!file.is_secret()).then_some(sha256), fingerprint, ..self }
+    }
+
+    fn fingerprint_of(&self, sha256: &str) -> String {
+        digest::of_bytes(format!("{}\0{sha256}", self.path).as_bytes())
+    }
+
+    pub const fn knows_content(&self) -> bool {
+        self.installed.is_some() || self.fingerprint.is_some()
+    }
+
+    /// Whether this is known to be what Holdfast has installed.
+    pub fn has_installed(&self, present: &Present) -> bool {
+        let Present::File { sha256, .. } = present else { return false };
+        self.installed.as_ref() == Some(sha256) || self.fingerprint == Some(self.fingerprint_of(sha256))
+    }
+
+    pub fn original_attributes(&self) -> Option<Attributes> {
+        match &self.original {
+            Original::File(attributes) | Original::SameSecret(attributes) => Some(*attributes),
+            Original::Link(target) => Attributes::of_linked(&self.path, target),
+            Original::Absent => None,
+        }
     }
 }
 
@@ -84,6 +136,18 @@ impl Store {
             .filter(|record| record.workloads.contains(workload))
             .map(|record| record.path.clone())
             .collect()
+    }
+
+    /// The workloads that have files on this host.
+    #[must_use]
+    pub fn workloads(&self) -> BTreeSet<String> {
+        locked(&self.records).values().flat_map(|record| record.workloads.iter().cloned()).collect()
+    }
+
+    /// Where the last change of this file is saved when it is overwritten.
+    #[must_use]
+    pub fn edited_copy(&self, path: &str) -> PathBuf {
+        self.path_in(EDITED, path)
     }
 
     /// Waits until no other transaction has one of these paths. Their order prevents a deadlock.
@@ -132,17 +196,53 @@ impl Store {
         Ok(path)
     }
 
-    /// Copies a file that is about to be replaced. Returns after the fsync.
-    pub(crate) fn keep(&self, folder: &str, path: &str, mut file: &File) -> io::Result<()> {
+    /// Copies a file or link that is about to be replaced, for the agent's user alone. Returns after the fsync.
+    pub(crate) fn keep(&self, folder: &str, path: &str, present: &Present) -> io::Result<()> {
         let kept = self.prepare(folder, path)?;
-        if kept.exists() {
-            fs::rename(&kept, kept.with_added_extension("earlier"))?;
+        // Repeated attempts must not push other copies out.
+        if is_copy_of(&kept, present) {
+            fs::remove_file(&kept)?;
         }
-        let mut copy = files::create(&kept)?;
-        file.rewind()?;
-        io::copy(&mut file, &mut copy)?;
-        copy.sync_all()?;
+        move_aside(&kept)?;
+        match present {
+            Present::Nothing => {}
+            Present::Link(target) => symlink(target, &kept)?,
+            Present::File { file, .. } => {
+                let (mut file, mut copy) = (file, files::create(&kept)?);
+                file.rewind()?;
+                if let Err(error) = io::copy(&mut file, &mut copy).and_then(|_| copy.sync_all()) {
+                    let _incomplete = fs::remove_file(&kept);
+                    return Err(error);
+                }
+            }
+        }
         tracing::info!(path, kept = %kept.display(), "kept a file that Holdfast hasn't written");
         files::sync_parent(&kept).map_err(io::Error::other)
     }
+}
+
+fn is_copy_of(kept: &Path, present: &Present) -> bool {
+    match present {
+        Present::Nothing => false,
+        Present::Link(target) => fs::read_link(kept).is_ok_and(|found| found == *target),
+        Present::File { sha256, .. } => {
+            !kept.is_symlink() && File::open(kept).and_then(digest::of_reader).is_ok_and(|sum| sum == *sha256)
+        }
+    }
+}
+
+/// Frees the name: its copy becomes `NAME.earlier`, that one `NAME.earlier-2`, and so on.
+fn move_aside(kept: &Path) -> io::Result<()> {
+    let name_at = |age: usize| match age {
+        0 => kept.to_owned(),
+        1 => kept.with_added_extension("earlier"),
+        _ => kept.with_added_extension(format!("earlier-{age}")),
+    };
+    let free = (0..=EARLIER_COPIES_MAX).find(|age| fs::symlink_metadata(name_at(*age)).is_err());
+    if free.is_none() {
+        tracing::warn!(path = %name_at(EARLIER_COPIES_MAX).display(), "the oldest copy of a changed file is dropped");
+    }
+    (0..free.unwrap_or(EARLIER_COPIES_MAX))
+        .rev()
+        .try_for_each(|age| fs::rename(name_at(age), name_at(age + 1)))
 }

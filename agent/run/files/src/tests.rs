@@ -34,6 +34,7 @@ impl Host {
             owner: None,
             group: None,
             mode: None,
+            inheritance: Inheritance::Local,
         }
     }
 
@@ -122,11 +123,83 @@ fn an_edit_is_kept_and_a_secret_is_not() {
 }
 
 #[test]
+fn a_changed_secret_is_noticed_and_kept_privately_but_a_rotated_one_is_not() {
+    let host = Host::new();
+    let secret = |value: &[u8]| [host.file("key", Content::Secret(value.to_vec()))];
+    let condition = |value: &[u8]| host.store().inspect(&secret(value)[0]).unwrap().condition;
+    let copy = host.store().edited_copy(&secret(b"")[0].path);
+    host.install("web", &secret(b"first"));
+    assert_eq!(condition(b"second"), Condition::Unchanged);
+    host.install("web", &secret(b"second"));
+    assert!(!copy.exists());
+
+    fs::set_permissions(host.at("key"), fs::Permissions::from_mode(0o644)).unwrap();
+    assert_eq!(condition(b"second"), Condition::AccessChanged);
+    fs::write(host.at("key"), "renewed").unwrap();
+    assert_eq!(condition(b"second"), Condition::Changed);
+    host.install("web", &secret(b"second"));
+    assert_eq!(fs::read(&copy).unwrap(), b"renewed");
+    assert_eq!(fs::metadata(&copy).unwrap().permissions().mode() & 0o777, 0o600);
+
+    fs::remove_file(host.at("key")).unwrap();
+    assert_eq!(condition(b"second"), Condition::Removed);
+    symlink("old", host.at("key")).unwrap();
+    assert_eq!(condition(b"second"), Condition::Changed);
+    host.install("web", &[]);
+    assert!(copy.is_symlink());
+    assert_eq!(fs::read(copy.with_added_extension("earlier")).unwrap(), b"renewed");
+}
+
+#[test]
+fn failed_attempts_push_no_saved_change_out() {
+    let host = Host::new();
+    let files = host.plain(["new"], b"new");
+    for edit in ["first", "second", "third"] {
+        host.install("web", &files);
+        fs::write(host.at("new"), edit).unwrap();
+    }
+    for _ in 0..=store::EARLIER_COPIES_MAX {
+        drop(Transaction::stage(host.store(), "web", &files).unwrap());
+    }
+    let oldest = host.store().edited_copy(&files[0].path).with_added_extension("earlier-2");
+    assert_eq!(fs::read(oldest).unwrap(), b"first");
+}
+
+#[test]
+fn a_host_without_the_original_gets_the_mode_of_the_first_host() {
+    let host = Host::new();
+    let mut files = host.plain(["old", "new"], b"new");
+    host.install("web", &files);
+    let first = host.store().inspect(&files[0]).unwrap();
+    assert!(first.has_inherited);
+    files[1].inheritance = Inheritance::Shared(first.original);
+    host.store().align_access(&files[1]).unwrap();
+    assert_eq!(host.mode("new"), 0o640);
+    assert_eq!(host.store().inspect(&files[1]).unwrap().condition, Condition::Unchanged);
+    assert!(!host.install("web", &files));
+}
+
+#[test]
 fn a_record_of_format_1_is_read() {
     let host = Host::new();
     let record = r#"{"format":1,"path":"/a","workloads":["web"],"original":{"file":{"uid":0,"gid":0,"mode":420}},"installed":null}"#;
-    fs::write(host.store().prepare("records", "a.json").unwrap(), record).unwrap();
-    assert_eq!(serde_json::to_string(&host.store().record("/a")).unwrap(), record);
+    let since_0_4 = r#"{"format":1,"path":"/a","workloads":["web"],"original":"absent","installed":null,"fingerprint":"00","attributes":{"uid":0,"gid":0,"mode":384}}"#;
+    for record in [record, since_0_4] {
+        fs::write(host.store().prepare("records", "a.json").unwrap(), record).unwrap();
+        assert_eq!(serde_json::to_string(&host.store().record("/a")).unwrap(), record);
+    }
+}
+
+#[test]
+fn an_older_secret_of_an_earlier_release_is_kept_but_is_no_local_change() {
+    let host = Host::new();
+    let files = [host.file("old", Content::Secret(b"new".to_vec()))];
+    let path = &files[0].path;
+    host.store().set_record(path, Some(&store::Record::new(path, store::Original::Absent))).unwrap();
+    assert_eq!(host.store().inspect(&files[0]).unwrap().condition, Condition::Unknown);
+    host.install("web", &files);
+    assert!(!host.store().edited_copy(path).exists());
+    assert_eq!(fs::read(host.store().path_in(store::UNVERIFIED, path)).unwrap(), b"original");
 }
 
 #[tokio::test]

@@ -1,10 +1,9 @@
 //! Changes the files of one workload together. All methods block on the disk, and the caller holds the paths' locks.
 
 use crate::{
-    digest,
     location::{Location, Present},
     preview::Preview,
-    store::{EDITED, ORIGINALS, Original, Record, Store},
+    store::{EDITED, ORIGINALS, Original, Record, Store, UNVERIFIED},
     wanted::{Attributes, Content, WantedFile},
 };
 use cluster_core::text::{Text, ToText, catalogue::files};
@@ -151,11 +150,7 @@ impl Drop for Transaction {
 impl Change {
     fn stage(&mut self, store: &Store, workload: &str, wanted: &WantedFile) -> io::Result<()> {
         let present = self.location.examine()?;
-        let sum = match &wanted.content {
-            Content::Plain(bytes) | Content::Secret(bytes) => digest::of_bytes(bytes),
-            Content::Download(sha256) => sha256.clone(),
-        };
-        let has_content = matches!(&present, Present::File { sha256, .. } if *sha256 == sum);
+        let has_content = matches!(&present, Present::File { sha256, .. } if *sha256 == wanted.sha256());
         let mut record = match self.before.clone() {
             Some(known) => known,
             None => Record::new(
@@ -166,17 +161,17 @@ impl Change {
         record.workloads.insert(workload.to_owned());
         // After a crash, the new file must not be taken for the original.
         store.set_record(&wanted.path, Some(&record))?;
-        let attributes = wanted.attributes(match record.original {
-            Original::File(attributes) | Original::SameSecret(attributes) => Some(attributes),
-            Original::Link(ref target) => Attributes::of_linked(&wanted.path, target),
-            Original::Absent => None,
-        })?;
-        self.after = Some(Record { installed: (!wanted.is_secret()).then_some(sum), ..record });
+        let attributes = wanted.attributes(record.original_attributes())?;
+        self.after = Some(Record { attributes: Some(attributes), ..record.with_content_of(wanted) });
         if has_content && matches!(&present, Present::File { attributes: found, .. } if *found == attributes)
         {
             return Ok(());
         }
-        self.displace(store, &present)?;
+        if has_content {
+            self.action = Action::Replace;
+        } else {
+            self.displace(store, &present)?;
+        }
         match &wanted.content {
             Content::Plain(bytes) | Content::Secret(bytes) => self.write(bytes.as_slice(), attributes),
             Content::Download(sha256) => self.write(store.open_download(sha256)?, attributes),
@@ -220,23 +215,23 @@ impl Change {
             Present::Nothing => Original::Absent,
             Present::Link(target) => Original::Link(target.clone()),
             Present::File { attributes, .. } if is_the_secret => Original::SameSecret(*attributes),
-            Present::File { file, attributes, .. } => {
-                store.keep(ORIGINALS, &self.location.path, file)?;
+            Present::File { attributes, .. } => {
+                store.keep(ORIGINALS, &self.location.path, present)?;
                 Original::File(*attributes)
             }
         })
     }
 
-    /// Marks the current file for replacement, and keeps a copy if it was edited manually.
+    /// Marks the current file for replacement, and keeps a copy unless it is what Holdfast has installed.
     fn displace(&mut self, store: &Store, present: &Present) -> io::Result<()> {
         self.action = if matches!(present, Present::Nothing) { Action::Create } else { Action::Replace };
-        let installed = self.before.as_ref().and_then(|record| record.installed.as_ref());
-        match present {
-            Present::File { file, sha256, .. } if installed.is_some_and(|installed| installed != sha256) => {
-                store.keep(EDITED, &self.location.path, file)
-            }
-            _ => Ok(()),
+        if let Some(record) = self.before.as_ref().filter(|record| !record.has_installed(present))
+            && self.action == Action::Replace
+        {
+            let folder = if record.knows_content() { EDITED } else { UNVERIFIED };
+            store.keep(folder, &self.location.path, present)?;
         }
+        Ok(())
     }
 
     fn write(&self, mut content: impl Read, attributes: Attributes) -> io::Result<()> {

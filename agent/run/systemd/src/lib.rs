@@ -34,7 +34,7 @@ pub use drop_in::{release, take_over, taken_over};
 pub use manager::{SystemdError, available};
 pub use permission::{Permission, is_start_permitted, may_start};
 pub use refusal::Bypass;
-pub use reload::reload;
+pub use reload::{first_read_at_start, reload};
 pub use settings::{ENVIRONMENT, Settings};
 pub use shutdown::{stop_agent_first, stop_for_shutdown};
 pub use slices::stop_unused_slices;

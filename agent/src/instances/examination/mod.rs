@@ -276,10 +276,16 @@ impl Examiner {
     async fn provide_unit(&self, spec: WorkloadSpec) -> Option<Text> {
         unit_file(&spec)?;
         let values = self.secrets.borrow().clone();
-        Installation { store: self.store.clone(), values, spec, process: Process::default() }
-            .provide_unit()
-            .await
-            .err()
+        Installation {
+            store: self.store.clone(),
+            values,
+            spec,
+            process: Process::default(),
+            provision: Default::default(),
+        }
+        .provide_unit()
+        .await
+        .err()
     }
 
     fn collect_observations(&mut self, ledger: &Ledger) {

@@ -9,5 +9,5 @@ mod values;
 mod vault;
 
 pub use key_ring::{InvalidKeys, KeyRing};
-pub use values::Values;
+pub use values::{Values, earlier_name};
 pub use vault::Vault;

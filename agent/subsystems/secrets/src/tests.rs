@@ -16,6 +16,7 @@ fn stored(ring: &KeyRing, key: KeyId, value: &[u8]) -> StoredSecret {
         version: 900,
         set_at: WallTime(1),
         set_by: String::new(),
+        earlier: Vec::new(),
     }
 }
 
@@ -75,4 +76,22 @@ fn damaged_keys_are_kept_aside() {
     assert!(Vault::open(dir.path()).unwrap().keys().ids().is_empty());
     let mut names = fs::read_dir(dir.path().join("secrets")).unwrap().map(|entry| entry.unwrap().file_name());
     assert!(names.any(|name| name.to_string_lossy().starts_with("keys.damaged-")));
+}
+
+#[test]
+fn an_earlier_value_is_available_without_a_ledger_and_is_masked() {
+    let dir = tempfile::tempdir().unwrap();
+    let (key, ring) = KeyRing::generate();
+    let earlier = vec![StoredSecret { version: 7, ..stored(&ring, key, b"good") }];
+    let secret = StoredSecret { earlier, ..stored(&ring, key, b"broken") };
+    let vault = Vault::open(dir.path()).unwrap();
+    vault.add_keys(ring).unwrap();
+    vault.publish(&[("db".to_owned(), secret)].into()).unwrap();
+
+    let newest = Vault::open(dir.path()).unwrap().values().borrow().clone();
+    vault.withdraw();
+    let good = newest.with_earlier(&[("db".to_owned(), 7)].into()).unwrap();
+    assert_eq!(good.substitute(b"${secret:db}").unwrap(), b"good");
+    assert_eq!([&*newest, &good].map(|values| values.mask(["db"], "good, broken")), ["***, ***"; 2]);
+    assert_eq!(newest.with_earlier(&[("db".to_owned(), 8)].into()), None);
 }

@@ -18,7 +18,37 @@ pub(crate) struct Value {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Values(pub(crate) BTreeMap<String, Value>);
 
+/// Separates the name of a secret from the version of an earlier value. No name has this character.
+const VERSION_MARK: char = '@';
+
+/// The name under which a host has an earlier value of a secret.
+#[must_use]
+pub fn earlier_name(name: &str, version: u64) -> String {
+    format!("{name}{VERSION_MARK}{version}")
+}
+
 impl Values {
+    /// The same secrets, with these earlier values in the place of the newest. `None` if the host lacks one of them.
+    #[must_use]
+    pub fn with_earlier(&self, versions: &BTreeMap<String, u64>) -> Option<Self> {
+        let mut values = self.clone();
+        for (name, version) in versions {
+            let earlier = self.0.get(&earlier_name(name, *version))?.clone();
+            if let Some(newest) = values.0.insert(name.clone(), earlier) {
+                // It must still be masked.
+                values.0.insert(earlier_name(name, newest.version), newest);
+            }
+        }
+        Some(values)
+    }
+
+    /// The value of the secret, and its earlier ones.
+    fn all_of(&self, name: &str) -> Vec<&Value> {
+        let prefix = format!("{name}{VERSION_MARK}");
+        let earlier = self.0.range(prefix.clone()..).take_while(|(known, _)| known.starts_with(&prefix));
+        earlier.map(|(_, value)| value).chain(self.0.get(name)).collect()
+    }
+
     pub fn get(&self, name: &str) -> Result<&Bytes, Text> {
         self.0.get(name).map(|value| &value.content).ok_or_else(|| secrets::NOT_ON_HOST.with(&[&name]))
     }
@@ -54,7 +84,8 @@ impl Values {
     pub fn mask<'n>(&self, names: impl IntoIterator<Item = &'n str>, said: &str) -> String {
         let values = names
             .into_iter()
-            .filter_map(|name| str::from_utf8(without_mark(&self.0.get(name)?.content)).ok());
+            .flat_map(|name| self.all_of(name))
+            .filter_map(|value| str::from_utf8(without_mark(&value.content)).ok());
         let mut lines: Vec<&str> = values
             .flat_map(str::lines)
             .map(str::trim)

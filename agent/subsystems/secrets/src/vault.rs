@@ -3,7 +3,7 @@
 
 use crate::{
     key_ring::{InvalidKeys, KeyRing},
-    values::{Value, Values},
+    values::{Value, Values, earlier_name},
 };
 use cluster_core::ledger::StoredSecret;
 use holdfast_common::{StorageError, clock, files, private::secret_directory};
@@ -98,6 +98,10 @@ impl Vault {
             {
                 readable.insert(name.clone(), secret.clone());
                 values.0.insert(name.clone(), Value { version: secret.version, content });
+                for earlier in &secret.earlier {
+                    let value = ring.open(earlier).map(|content| Value { version: earlier.version, content });
+                    values.0.extend(value.map(|value| (earlier_name(name, earlier.version), value)));
+                }
             }
         }
         // Memory comes first, so that a full disk keeps no value from a workload.

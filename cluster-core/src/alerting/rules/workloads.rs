@@ -15,6 +15,8 @@ use std::collections::BTreeMap;
 
 /// How long `CrashLoop` waits for the leader to move the instance or to give it up, so that it can say which.
 const DECIDED_WITHIN: Duration = Duration::from_secs(1);
+/// A script that has set a certificate gets this time to set the key, before the refusal raises an alert.
+const REFUSAL_LASTS: Duration = Duration::from_secs(5);
 /// The end of the key of a `CrashLoop` alert that says that the instance is given up.
 const GIVEN_UP: &str = "/given-up";
 
@@ -168,13 +170,22 @@ impl<'a> Evaluation<'a> {
         !is_excused && self.holds_for(&format!("{down}/alone"), WORKLOAD_DOWN_AFTER, age)
     }
 
-    /// Changes that were taken back. The alert ends with the next change of the workload.
+    /// Changes that were rolled back, and refused values of secrets. The next change resolves the alert.
     pub(super) fn updates(&mut self) {
         for (name, workload) in self.view.ledger.workloads.marked(Mark::RolledBack) {
             if let Some(taken_back) = workload.rolled_back.as_ref().filter(|_| !workload.deleted) {
                 let key = format!("UpdateRolledBack/{name}/{}", taken_back.version);
                 self.holding.insert(key.clone());
                 self.drafts.push((key, text::rolled_back(workload, taken_back)));
+            }
+        }
+        for (name, workload) in self.view.ledger.workloads.marked(Mark::Rotating) {
+            let Some(refusal) = workload.describe_refusal().filter(|_| workload.desired() > 0) else {
+                continue;
+            };
+            let key = format!("UpdateRolledBack/{name}/secrets");
+            if self.holds_for(&key, REFUSAL_LASTS, None) {
+                self.drafts.push((key, text::refused_secrets(name, refusal)));
             }
         }
     }

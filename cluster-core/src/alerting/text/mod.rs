@@ -27,6 +27,7 @@ use crate::{
         catalogue::{
             alerts,
             general::{self, CLAUSES, NAMES},
+            secrets,
         },
         repeats::fold_lines,
     },
@@ -214,6 +215,17 @@ pub(super) fn rolled_back(changed: &Workload, taken_back: &RolledBack) -> Draft 
         labels: BTreeMap::from([("workload".to_owned(), workload.to_owned())]),
         summary,
         description: vec![alerts::ROLLED_BACK_DETAILS.with(&[&taken_back.reason, &workload])],
+    }
+}
+
+pub(super) fn refused_secrets(workload: &str, refusal: Text) -> Draft {
+    Draft {
+        name: "UpdateRolledBack",
+        severity: Severity::Warning,
+        failure: None,
+        labels: BTreeMap::from([("workload".to_owned(), workload.to_owned())]),
+        summary: secrets::REFUSED_SUMMARY.with(&[&workload]),
+        description: vec![secrets::REFUSED_ADVICE.with(&[&refusal])],
     }
 }
 

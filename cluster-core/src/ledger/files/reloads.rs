@@ -59,6 +59,7 @@ impl Ledger {
         }
         ensure(workload.spec.reload_method().is_some(), || files::NO_RELOAD.with(&[&name]))?;
         workload.placed_mut().for_each(|placement| placement.reload = Some(Reload::Wanted));
+        self.resume_rotation(name);
         self.operator_event(entry, name, files::RELOAD_ORDERED.with(&[&name]));
         Ok(Reply::Done)
     }
@@ -125,6 +126,48 @@ impl Ledger {
         };
         let fields =
             [("node", node), ("index", reported.index.to_string()), ("version", version.to_string())];
+        self.event(entry, EventType::WorkloadApplied, name, summary, &fields);
+        if let Err(why) = result
+            && self.has_failed_to_load_new_values(reported)
+        {
+            self.refuse_new_values(entry, name, why);
+        }
+    }
+
+    /// Whether the failed reload of this instance would have changed nothing but the values of secrets.
+    fn has_failed_to_load_new_values(&self, reported: ReportedInstance<'_>) -> bool {
+        let Some(workload) = self.workloads.get(reported.workload) else { return false };
+        let placement = workload.slots.get(&reported.index).and_then(|slot| slot.placement.as_ref());
+        placement.is_some_and(|placed| placed.reload_error().is_some() && !workload.is_outdated(placed))
+            && workload
+                .spec
+                .secrets_in_files()
+                .any(|used| workload.rotated_secrets().any(|name| name == used))
+    }
+
+    pub(in crate::ledger) fn apply_reload_needs_restart(
+        &mut self,
+        entry: &Entry<'_>,
+        reported: ReportedInstance<'_>,
+        finished: u64,
+        path: &str,
+    ) {
+        let (name, node) = (reported.workload, self.node_name(reported.node));
+        let present = self.workloads.get(name).map(|workload| workload.version);
+        let Some(placement) = self.placement_mut(reported) else { return };
+        let version = match placement.reload {
+            Some(Reload::Ordered { order, version }) if order == finished => version,
+            _ => return,
+        };
+        if Some(version) != present {
+            // The present version may need no restart.
+            placement.reload = Some(Reload::Wanted);
+            return;
+        }
+        placement.reload = None;
+        placement.restart_ordered = true;
+        let summary = files::RESTARTED_FOR_FILE.with(&[&name, &node, &path]);
+        let fields = [("node", node), ("index", reported.index.to_string())];
         self.event(entry, EventType::WorkloadApplied, name, summary, &fields);
     }
 }

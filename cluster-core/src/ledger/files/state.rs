@@ -87,6 +87,14 @@ impl FileSpec {
     }
 }
 
+/// The owner and mode of a file. Ids differ between hosts, so a number stands only for an account without a name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileAccess {
+    pub owner: String,
+    pub group: String,
+    pub mode: u32,
+}
+
 /// How a running instance takes on changed files. With neither `signal` nor `command`, systemd reloads the unit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReloadSpec {

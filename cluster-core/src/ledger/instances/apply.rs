@@ -74,6 +74,7 @@ impl Ledger {
         }
         self.note_end_of_primary(entry, reported, report);
         self.note_end_of_restore(reported, report);
+        self.note_failure_in_rotation(entry, reported, report);
         self.give_up_restore_of_stopped_server(reported, report);
         match report {
             Report::Starting => self.apply_starting(reported),
@@ -116,6 +117,11 @@ impl Ledger {
             }
             Report::Services { services } => self.apply_services(entry, reported, services),
             Report::Reloaded { order, result } => self.apply_reloaded(entry, reported, *order, result),
+            Report::ReloadNeedsRestart { order, path } => {
+                self.apply_reload_needs_restart(entry, reported, *order, path)
+            }
+            Report::SecretsRefused { reason } => self.refuse_new_values(entry, workload, reason),
+            Report::FileAccess { inherited } => self.apply_file_access(workload, inherited),
             Report::Halted { exit, detail, version } => {
                 self.apply_halted(entry, reported, *exit, detail, *version)
             }

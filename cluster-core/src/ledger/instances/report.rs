@@ -1,7 +1,7 @@
 //! What a node reports about an instance that is or was placed on it.
 
 use crate::{
-    ledger::{AddressStatus, DataLink, Exit, LastWords, ServerReport, ServiceStatus, Snapshot},
+    ledger::{AddressStatus, DataLink, Exit, FileAccess, LastWords, ServerReport, ServiceStatus, Snapshot},
     text::Text,
     time::WallTime,
 };
@@ -117,6 +117,19 @@ pub enum Report {
     Reloaded {
         order: u64,
         result: Result<u64, Text>,
+    },
+    /// The other result of `Reload::Ordered`: the service reads this changed file only at its start. Feature level 5.
+    ReloadNeedsRestart {
+        order: u64,
+        path: String,
+    },
+    /// The instance starts with the last good values of its secrets, because the new ones failed a check. Feature level 5.
+    SecretsRefused {
+        reason: Text,
+    },
+    /// The instance serves with files that have inherited these owners and modes, by path. Feature level 5.
+    FileAccess {
+        inherited: BTreeMap<String, Option<FileAccess>>,
     },
     /// What the containers of a Compose project do. Replaces the last such report. Feature level 4.
     Services {

@@ -36,7 +36,11 @@ impl Ledger {
                 self.refresh_users(entry, name);
             }
             SecretChange::Deleted { name } => self.delete_secret(entry, name)?,
+            SecretChange::Accepted { workload, generation, serves_since } => {
+                self.accept_new_values(workload, *generation, *serves_since)?;
+            }
         }
+        self.forget_earlier_values(entry);
         self.forget_unused_keys();
         Ok(Reply::Done)
     }
@@ -72,7 +76,8 @@ impl Ledger {
             return Err(reject(RejectionReason::Stale, secrets::KEY_CHANGED.text()));
         }
         let others = || self.secrets.values.iter().filter(|(other, _)| *other != name);
-        let bytes = sealed.len() + others().map(|(_, other)| other.sealed.len()).sum::<usize>();
+        let other_values = others().flat_map(|(_, other)| other.all_values());
+        let bytes = sealed.len() + other_values.map(|value| value.sealed.len()).sum::<usize>();
         ensure(others().count() < SECRETS_MAX && bytes <= SECRETS_BYTES, || {
             secrets::TOO_MANY.with(&[&SECRETS_MAX, &(SECRETS_BYTES >> 20)])
         })?;
@@ -82,8 +87,10 @@ impl Ledger {
             version: entry.id,
             set_at: entry.now,
             set_by: entry.actor.to_owned(),
+            earlier: self.begin_rotation(entry, name),
         };
         self.secrets.values.insert(name.to_owned(), stored);
+        self.resume_rotations(name);
         self.operator_event(entry, name, secrets::SET.with(&[&name]));
         Ok(())
     }
@@ -115,20 +122,19 @@ impl Ledger {
     fn forget_unused_keys(&mut self) {
         let Secrets { keys, values } = &mut self.secrets;
         let newest = keys.last().map(|key| key.id);
-        let used: BTreeSet<KeyId> = values.values().map(|value| value.key).chain(newest).collect();
+        let used: BTreeSet<KeyId> =
+            values.values().flat_map(StoredSecret::all_values).map(|value| value.key).chain(newest).collect();
         keys.retain(|key| used.contains(&key.id));
     }
 
     /// Adds a secret of a saved ledger. A secret that was set in this cluster stays, and the saved one gets another name.
     pub(in crate::ledger) fn restore_secret(&mut self, entry: &Entry<'_>, name: &str, saved: StoredSecret) {
-        if self.secrets.key(saved.key).is_none() {
+        for id in saved.all_values().map(|value| value.key) {
+            if self.secrets.key(id).is_some() {
+                continue;
+            }
             // The hosts of the saved cluster have the key. Without an export, no host of this cluster gets it.
-            let key = SecretKey {
-                id: saved.key,
-                holders: BTreeSet::new(),
-                has_former_holder: true,
-                is_exported: true,
-            };
+            let key = SecretKey { id, holders: BTreeSet::new(), has_former_holder: true, is_exported: true };
             self.secrets.keys.insert(0, key);
         }
         let mut free = name.to_owned();

@@ -1,5 +1,6 @@
 //! Secrets. The ledger has their ciphertexts, and knows which nodes hold each key. It never has a key.
 
 mod apply;
+mod rotation;
 pub(super) mod state;
 mod users;

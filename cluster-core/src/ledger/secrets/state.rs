@@ -1,9 +1,10 @@
 //! Secrets in the replicated state.
 
 use crate::{
-    ids::NodeId,
+    ids::{Generation, NodeId},
     ledger::{Bytes, Ledger, NodeState, Shared, is_default},
     limits::NAME_BYTES,
+    text::Text,
     time::WallTime,
 };
 use serde::{Deserialize, Serialize};
@@ -40,6 +41,33 @@ pub struct StoredSecret {
     pub version: u64,
     pub set_at: WallTime,
     pub set_by: String,
+    /// The last good values of the services that haven't accepted this one, oldest first. From feature level 5 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub earlier: Vec<StoredSecret>,
+}
+
+impl StoredSecret {
+    /// The earlier values, and the present one.
+    pub fn all_values(&self) -> impl Iterator<Item = &Self> {
+        self.earlier.iter().chain([self])
+    }
+}
+
+/// Secrets of a service have new values, with which none of its instances has served yet.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rotation {
+    /// For each of these secrets, the version in `StoredSecret::earlier` that the service had before.
+    pub last_good: BTreeMap<String, u64>,
+    /// Those for which an operator has ordered a reload or a restart.
+    pub ordered: BTreeSet<String>,
+    pub refusal: Option<Refusal>,
+}
+
+/// A check, a reload or an instance has failed with the new values.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refusal {
+    pub reason: Text,
+    pub starts_with_last_good: bool,
 }
 
 /// An instance has the values of all secrets up to these versions.
@@ -77,6 +105,12 @@ pub enum SecretChange {
     },
     Deleted {
         name: String,
+    },
+    /// This instance has served with new values, so its workload no longer needs the earlier ones. Feature level 5.
+    Accepted {
+        workload: String,
+        generation: Generation,
+        serves_since: WallTime,
     },
 }
 

@@ -2,7 +2,7 @@
 
 use crate::{
     ledger::{
-        AlertingConfig, FileSpec, Ledger, Placement, Reload, Secret, SecretRef, Setting, Workload,
+        AlertingConfig, Feature, FileSpec, Ledger, Placement, Reload, Secret, SecretRef, Setting, Workload,
         WorkloadSpec, apply::Entry,
     },
     text::catalogue::secrets,
@@ -52,7 +52,7 @@ impl WorkloadSpec {
         self.exec.secrets.values().filter_map(Secret::name)
     }
 
-    fn secrets_in_files(&self) -> impl Iterator<Item = &str> {
+    pub fn secrets_in_files(&self) -> impl Iterator<Item = &str> {
         self.files.values().flat_map(FileSpec::secret_names)
     }
 }
@@ -117,13 +117,17 @@ impl Ledger {
 
     /// Gives the newest value to the instances of services. A job that runs isn't interrupted.
     pub(super) fn refresh_users(&mut self, entry: &Entry<'_>, name: &str) {
+        let keeps_last_good = self.has(Feature::LastGoodSecrets);
         let is_behind = |workload: &&Workload| {
+            let is_slot_behind = workload.slots.values().any(|slot| match &slot.placement {
+                Some(placement) => self.has_old_value(workload, placement, name),
+                None => slot.failure.is_some(),
+            });
+            let mut away =
+                self.away.get(&workload.spec.name).filter(|_| keeps_last_good).into_iter().flatten();
             workload.spec.is_service()
                 && workload.desired() > 0
-                && workload.slots.values().any(|slot| match &slot.placement {
-                    Some(placement) => self.has_old_value(workload, placement, name),
-                    None => slot.failure.is_some(),
-                })
+                && (is_slot_behind || away.any(|away| self.has_old_value(workload, &away.placement, name)))
         };
         let users = self.users_of_secrets().remove(name).unwrap_or_default();
         let behind: Vec<String> =
@@ -131,7 +135,15 @@ impl Ledger {
         for user in &behind {
             let Some(workload) = self.workloads.get_mut(user) else { continue };
             let spec = &workload.spec;
-            if spec.reloads_files() && spec.secrets_in_variables().all(|used| used != name) {
+            if keeps_last_good {
+                if let Some(rotation) =
+                    workload.rotation.as_mut().filter(|found| found.last_good.contains_key(name))
+                {
+                    rotation.ordered.insert(name.to_owned());
+                }
+                self.resume_rotation(user);
+                self.order_new_value(user, name);
+            } else if spec.reloads_files() && spec.secrets_in_variables().all(|used| used != name) {
                 workload.placed_mut().for_each(|placement| placement.reload = Some(Reload::Wanted));
             } else if spec.loaded_secrets().any(|used| used == name) {
                 workload.restart_through = self.generation;

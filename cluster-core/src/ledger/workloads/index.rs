@@ -45,10 +45,12 @@ pub enum Mark {
     FailingCheck,
     /// It stays with the directory that its volume has given back.
     Directory,
+    /// It hasn't accepted the new value of a secret yet.
+    Rotating,
 }
 
 impl Mark {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 12] = [
         Self::Unsettled,
         Self::Scheduled,
         Self::Data,
@@ -60,6 +62,7 @@ impl Mark {
         Self::Related,
         Self::FailingCheck,
         Self::Directory,
+        Self::Rotating,
     ];
 
     fn is_of(self, workload: &Workload) -> bool {
@@ -75,6 +78,7 @@ impl Mark {
             Self::Related => workload.spec.has_relations(),
             Self::FailingCheck => workload.failing_checks().next().is_some(),
             Self::Directory => workload.directory.is_some(),
+            Self::Rotating => workload.rotation.is_some(),
         }
     }
 }

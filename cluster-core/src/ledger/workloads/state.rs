@@ -4,9 +4,9 @@ use super::{spec::WorkloadSpec, start_waits::StartWaits};
 use crate::{
     ids::{FailureId, Generation, InstanceId, LeaseEpoch, NodeId},
     ledger::{
-        AddressStatus, BackupStatus, CheckResult, DataRole, DeathRecord, HomeDirectory, LastHolder,
-        LastWords, LeftData, LoadedSecrets, LossAccepted, NewestData, OverdueRun, Reload, Restoring, Roles,
-        Run, ServerReport, ServiceStatus, is_default,
+        AddressStatus, BackupStatus, CheckResult, DataRole, DeathRecord, FileAccess, HomeDirectory,
+        LastHolder, LastWords, LeftData, LoadedSecrets, LossAccepted, NewestData, OverdueRun, Reload,
+        Restoring, Roles, Rotation, Run, ServerReport, ServiceStatus, is_default,
     },
     text::Text,
     time::WallTime,
@@ -69,6 +69,13 @@ pub struct Workload {
     /// It was restored without `copies`, but these hosts have a volume that it got later. From feature level 5 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub newer_images: Vec<String>,
+    /// From feature level 5 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rotation: Option<Box<Rotation>>,
+    /// For each of its files, what that has replaced on the first host that served with it. `None`: nothing was there.
+    /// From feature level 5 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub file_access: BTreeMap<String, Option<FileAccess>>,
 }
 
 impl Workload {
@@ -103,6 +110,8 @@ impl Workload {
             start_waits: StartWaits::default(),
             directory: None,
             newer_images: Vec::new(),
+            rotation: None,
+            file_access: BTreeMap::new(),
         }
     }
 }
@@ -324,7 +333,7 @@ pub struct Placement {
     /// The value of `version` with which the instance has exited during maintenance, until it starts again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub halted_version: Option<u64>,
-    /// An operator has ordered a restart of this instance alone.
+    /// This instance alone is to be restarted, by an operator's order or for a new secret or file.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restart_ordered: bool,
     /// The containers of a Compose project, as its node has last reported them.

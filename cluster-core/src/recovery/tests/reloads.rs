@@ -2,7 +2,9 @@
 
 use super::super::harness::{Play, replicas};
 use crate::{
-    ledger::{Body, FileSource, FileSpec, Reload, ReloadSpec, Reply, Report, StopSignal, WorkloadSpec},
+    ledger::{
+        Body, FileAccess, FileSource, FileSpec, Reload, ReloadSpec, Reply, Report, StopSignal, WorkloadSpec,
+    },
     text::{Text, catalogue::files},
 };
 
@@ -91,4 +93,32 @@ fn without_reload_a_changed_file_restarts_and_two_workloads_cannot_fight_over_it
     let specs = vec![WorkloadSpec { name: "other".into(), ..web("three") }];
     let reply = play.commit(Body::WorkloadsApplied { specs, if_version: None });
     assert!(matches!(reply, Reply::Rejected(why) if why.message.has(files::CONFLICT)));
+}
+
+#[test]
+fn a_reload_that_needs_a_restart_replaces_the_instance_once() {
+    let mut play = running();
+    play.apply(vec![web("two")]);
+    play.run(3_000);
+    let first = play.ledger.workloads["web"].placed().next().unwrap();
+    let Some(Reload::Ordered { order, .. }) = first.reload else { panic!("{first:?}") };
+    for _ in 0..2 {
+        play.report("web", 0, Report::ReloadNeedsRestart { order, path: "/etc/web.conf".into() });
+        play.run(10_000);
+        assert_eq!(play.count("placed"), 4);
+    }
+    assert_eq!(finish(&mut play, Ok(0)), Some(1));
+}
+
+#[test]
+fn the_first_replaced_file_decides_the_owner_and_mode() {
+    let mut play = running();
+    let access = |mode| Some(FileAccess { owner: "web".into(), group: "web".into(), mode });
+    for reported in [None, access(0o4755), access(0o640), access(0o644), None] {
+        let inherited =
+            ["/etc/web.conf", "/etc/other"].map(|path| (path.to_owned(), reported.clone())).into();
+        play.report("web", 0, Report::FileAccess { inherited });
+    }
+    let recorded: Vec<_> = play.ledger.workloads["web"].file_access.values().cloned().collect();
+    assert_eq!(recorded, [access(0o640)]);
 }

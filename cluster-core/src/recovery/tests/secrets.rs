@@ -5,8 +5,12 @@ use super::{
     reloads::{finish, reloading},
 };
 use crate::{
+    host::{LastGood, Provision},
     ids::NodeId,
-    ledger::{Body, Examination, FileSource, KeyId, Obstacle, Reply, Secret, SecretChange, WorkloadSpec},
+    ledger::{
+        Body, Examination, Exit, FileSource, KeyId, Kind, Obstacle, Reply, Report, Secret, SecretChange,
+        WorkloadSpec,
+    },
 };
 
 const KEY: KeyId = KeyId(7);
@@ -120,4 +124,121 @@ fn a_start_waits_until_a_host_has_decrypted_the_secret() {
     play.commit(Body::HostExamined { node: NodeId(2), found: Examination::default() });
     play.run(5_000);
     assert_eq!(play.count("placed"), 1);
+}
+
+fn newest(play: &Play) -> u64 {
+    play.ledger.secrets.values["db"].version
+}
+
+fn last_good(play: &Play, name: &str) -> Option<LastGood> {
+    Provision::of(&play.ledger, &play.ledger.workloads[name]).last_good
+}
+
+/// All hosts have the key, and all instances run with the first value.
+fn running_at(level: u16, spec: WorkloadSpec) -> Play {
+    let (mut play, name) = (Play::of_level(level, &[""; 3]), spec.name.clone());
+    change(&mut play, SecretChange::KeyAdded { id: KEY, holder: NodeId(2) });
+    for node in [1, 3].map(NodeId) {
+        change(&mut play, SecretChange::KeysHeld { node, ids: [KEY].into() });
+    }
+    set(&mut play, KEY, false);
+    play.apply(vec![spec]);
+    play.run(10_000);
+    let through = newest(&play);
+    for index in 0..play.ledger.desired(&name) {
+        play.report(&name, index, Report::SecretsLoaded { through });
+    }
+    play
+}
+
+fn web() -> WorkloadSpec {
+    reloading(FileSource::Secret("db".into()))
+}
+
+#[test]
+fn the_last_good_value_outlasts_refused_ones_until_one_is_accepted() {
+    let mut play = running_at(5, web());
+    let good = newest(&play);
+    for _ in 0..5 {
+        set(&mut play, KEY, true);
+        assert_eq!([(); 2].map(|()| finish(&mut play, Err("no".into()))), [Some(0), None]);
+        let kept = last_good(&play, "web").unwrap();
+        assert_eq!((kept.versions["db"], kept.is_preferred), (good, true));
+        assert_eq!(play.ledger.secrets.values["db"].earlier.len(), 1);
+    }
+    // The order still applies, as for a key that is set after its certificate.
+    set(&mut play, KEY, false);
+    let version = newest(&play);
+    assert_eq!([(); 4].map(|()| finish(&mut play, Ok(version))), [Some(0), Some(1), Some(2), None]);
+    assert_eq!(play.ledger.workloads["web"].rotation, None);
+    assert!(play.ledger.secrets.values["db"].earlier.is_empty());
+}
+
+#[test]
+fn level_4_keeps_no_earlier_value() {
+    let mut play = running_at(4, web());
+    set(&mut play, KEY, true);
+    assert_eq!(finish(&mut play, Err("no".into())), Some(0));
+    assert_eq!(play.ledger.workloads["web"].rotation, None);
+    assert!(play.ledger.secrets.values["db"].earlier.is_empty());
+}
+
+#[test]
+fn failing_starts_alternate_between_the_new_and_the_last_good_value() {
+    let mut play = running_at(5, app());
+    set(&mut play, KEY, false);
+    for (restarts, uses_last_good) in (1..).zip([false, true, false, true]) {
+        let kept = last_good(&play, "app").unwrap();
+        assert_eq!(kept.is_preferred, uses_last_good);
+        let through = if uses_last_good { kept.through } else { newest(&play) };
+        play.report("app", 0, Report::SecretsLoaded { through });
+        let exited = Report::Restarting {
+            exit: Exit::Code(1),
+            restart_in_ms: 500,
+            restarts,
+            detail: "wrong password".into(),
+            lease_ended: false,
+            ended_at: None,
+        };
+        play.report("app", 0, exited);
+    }
+}
+
+#[test]
+fn a_value_that_serves_is_the_last_good_one_before_the_leader_has_said_so() {
+    let mut play = running_at(5, app());
+    set(&mut play, KEY, false);
+    let through = newest(&play);
+    play.report("app", 0, Report::SecretsLoaded { through });
+    set(&mut play, KEY, false);
+    play.run(10_000);
+    assert_eq!(last_good(&play, "app").unwrap().versions["db"], through);
+}
+
+#[test]
+fn an_instance_that_was_away_gets_the_new_value_when_it_returns() {
+    let daemon = WorkloadSpec::new("web", Kind::Daemon, &["/bin/web"]);
+    let mut play = running_at(5, WorkloadSpec { files: web().files, reload: web().reload, ..daemon });
+    play.declare(&["n3"]);
+    play.run(5_000);
+    set(&mut play, KEY, true);
+    let version = newest(&play);
+    assert_eq!([(); 3].map(|()| finish(&mut play, Ok(version)).is_some()), [true, true, false]);
+    play.return_after_cut("n3");
+    let index = finish(&mut play, Ok(version)).unwrap();
+    assert_eq!(play.where_is("web", index), "n3");
+}
+
+#[test]
+fn a_restored_ledger_has_the_last_good_value() {
+    let mut saved = running_at(5, web());
+    set(&mut saved, KEY, true);
+    finish(&mut saved, Err("no".into()));
+    let now = saved.ledger.clock;
+    let (origin, content) = saved.ledger.clone().into_saved(now, now);
+    let mut play = Play::new(&[""; 3]);
+    play.commit(Body::LedgerRestoreBegun { restore: 1, origin });
+    play.commit(Body::LedgerRestorePart { restore: 1, part: 0, content: Box::new(content) });
+    play.commit(Body::LedgerRestoreFinished { restore: 1, parts: 1, link_key: None });
+    assert_eq!(last_good(&play, "web").unwrap(), last_good(&saved, "web").unwrap());
 }

@@ -28,4 +28,13 @@ templates! {
     4720 NOT_UNDONE "{0}; going back to the earlier files failed, too: {1}"
     4721 UNIT_NOT_RELOADED "systemd's reload of {0} has the result \"{1}\"; see `journalctl -u {0}`"
     4722 UNIT_CANNOT_RELOAD "{0} has no ExecReload=; set reload.signal or reload.command"
+    4723 RESTARTED_FOR_FILE "{0} is restarted on {1} instead of reloaded, because it reads {2} only at its \
+        start"
+    4724 CHANGED_ON_HOST "{0} was changed outside Holdfast, and the next start or reload overwrites it; to \
+        keep the change, put it into the workload file or the secret"
+    4725 ACCESS_CHANGED_ON_HOST "the owner or mode of {0} was changed outside Holdfast, and the next start \
+        or reload resets it; to keep the change, put it into the workload file"
+    4726 REMOVED_ON_HOST "{0} was removed outside Holdfast; the next start or reload installs it again"
+    4727 CHANGE_KEPT "a local change of {0} was overwritten, and is saved as {1}; delete that copy if you \
+        don't need it"
 }

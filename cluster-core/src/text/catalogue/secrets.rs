@@ -32,4 +32,12 @@ templates! {
     4521 NO_KEYS "the cluster has no secrets, and so no key"
     4522 INVALID_KEYS "the keys can't be imported: {0}"
     4523 NOT_TEXT "{1} has secret {0} in a variable, so its value must be UTF-8 text without a zero byte"
+    4524 REFUSED "{0} has refused the new value of secret {1}: {2}"
+    4525 REFUSED_SUMMARY "{0} has refused the new value of a secret"
+    4526 REFUSED_ADVICE "{0}. The last good value is kept for restarts and failovers. Fix the cause, then \
+        run `holdfast secret set NAME --restart`."
+    4527 KEY_MISMATCH "the certificate in secret {0} doesn't match the private key in secret {1}; both are \
+        installed together once they match"
+    4528 OLDEST_VALUE_DROPPED "the oldest value of secret {0} was dropped, because at most {1} earlier \
+        values are kept"
 }

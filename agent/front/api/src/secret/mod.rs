@@ -251,6 +251,12 @@ fn describe(ledger: &Ledger, name: &str, stored: &StoredSecret, users: &[&Worklo
         outdated.map(|(index, _)| format!("{}/{index}", workload.spec.name))
     });
     let key = ledger.secrets.key(stored.key);
+    let refusals = users
+        .iter()
+        .filter(|workload| {
+            workload.desired() > 0 && workload.rotated_secrets().any(|rotated| rotated == name)
+        })
+        .filter_map(|workload| Some((workload.spec.name.clone(), workload.refusal()?.reason.to_string())));
     v1::ClusterSecret {
         name: name.to_owned(),
         set_at: Some(timestamp(stored.set_at.0)),
@@ -260,5 +266,6 @@ fn describe(ledger: &Ledger, name: &str, stored: &StoredSecret, users: &[&Worklo
         outdated_instances: outdated.take(OUTDATED_NAMED).collect(),
         key_holders: key.map_or(0, |key| u32::try_from(ledger.holders_of(key).count()).unwrap_or(u32::MAX)),
         known_to_former_host: key.is_some_and(|key| ledger.is_exposed(key)),
+        refused_by: refusals.take(OUTDATED_NAMED).collect(),
     }
 }

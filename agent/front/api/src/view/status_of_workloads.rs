@@ -17,7 +17,7 @@ use cluster_core::{
     },
     text::{
         Text,
-        catalogue::{files, general, maintenance, relations, status},
+        catalogue::{files, general, maintenance, relations, secrets, status},
     },
 };
 use holdfast_proto::v1::Health;
@@ -49,9 +49,15 @@ impl ApiView<'_> {
             let text = general::FULL_STOP.with(&[&failing.describe(self.ledger, name)]);
             verdict.add(if fails_everywhere { Health::Critical } else { Health::Degraded }, text);
         }
+        for (_, workload) in self.outside_maintenance(Mark::Rotating) {
+            if let Some(refusal) = workload.describe_refusal().filter(|_| workload.desired() > 0) {
+                verdict.add(Health::Degraded, secrets::REFUSED_ADVICE.with(&[&refusal]));
+            }
+        }
         for (name, workload) in self.outside_maintenance(Mark::Unsettled) {
             if let Some((node, why)) =
                 workload.placed().find_map(|placed| Some((placed.node, placed.reload_error()?)))
+                && workload.refusal().is_none()
             {
                 let failed = files::RELOAD_FAILED.with(&[&name, &self.name(node), why]);
                 verdict.add(Health::Degraded, files::RELOAD_ADVICE.with(&[&failed, &name]).capitalized());

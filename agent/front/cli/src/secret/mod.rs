@@ -134,8 +134,25 @@ async fn set(session: &Session, args: SetArgs) -> Result<(), CliError> {
             "A backup of the ledger can't restore it until you save its key: holdfast secret export-key FILE"
         );
     }
-    for workload in answer.secret.iter().filter(|_| restart).flat_map(|secret| &secret.workloads) {
-        refresh::wait(&client, workload).await?;
+    match answer.secret.filter(|_| restart) {
+        Some(secret) => wait_for_users(&client, &secret).await,
+        None => Ok(()),
+    }
+}
+
+/// A service that has returned to the last good value is healthy, but the command has failed.
+async fn wait_for_users(client: &CliClient, secret: &ClusterSecret) -> Result<(), CliError> {
+    for workload in &secret.workloads {
+        let waited = refresh::wait(client, workload).await;
+        let listed = all(client).await?.into_iter().find(|listed| listed.name == secret.name);
+        if let Some(reason) = listed.unwrap_or_default().refused_by.get(workload) {
+            return Err(CliError::Failed(format!(
+                "{} has refused the new value, and keeps the last good one: {}",
+                or_dash(workload),
+                or_dash(reason)
+            )));
+        }
+        waited?;
     }
     Ok(())
 }
@@ -177,8 +194,11 @@ fn table(secrets: &[ClusterSecret], view: RenderContext) -> String {
     }
     let mut table = Table::new(&["NAME", "SET", "USED BY", "OLD VALUE IN", "NOTE"]);
     for secret in secrets {
+        let refusing: Vec<&str> = secret.refused_by.keys().map(String::as_str).collect();
+        let refused = format!("refused by {}", or_dash(&refusing.join(", ")));
         let note = match (secret.key_holders, secret.known_to_former_host) {
             (0, _) => "no host has its key",
+            _ if !refusing.is_empty() => refused.as_str(),
             (_, true) => "a former host knew it",
             (_, false) => "",
         };

@@ -67,7 +67,11 @@ pub async fn wait(client: &CliClient, name: &str) -> Result<(), CliError> {
         if matches!(workload.kind(), WorkloadKind::Once | WorkloadKind::Cron) {
             return Ok(());
         }
-        if let Some(failed) = workload.instances.iter().find(|instance| instance.reload_error.is_some()) {
+        if let Some(failed) = workload
+            .instances
+            .iter()
+            .find(|instance| instance.reload_error.is_some() && !instance.awaits_restart)
+        {
             return Err(CliError::Failed(format!(
                 "the reload of {shown} failed on {}, which keeps its earlier files: {}",
                 or_dash(failed.node()),

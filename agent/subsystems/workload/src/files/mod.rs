@@ -1,16 +1,21 @@
 //! Installs the files of a workload before its start, and for a reload.
 
+mod candidates;
 mod command;
+mod key_pairs;
 mod reload;
+pub mod watch;
 
 use crate::health_checks::Process;
+use candidates::Candidate;
+pub use candidates::variables_with;
 use cluster_core::{
-    host::Installed,
+    host::{Installed, Provision},
     ledger::{FileSource, FileSpec, ReloadSpec, WorkloadSpec},
     text::{Text, ToText as _, catalogue::files},
 };
 use command::HostCommand;
-use holdfast_files::{Content, FileError, Store, Transaction, WantedFile};
+use holdfast_files::{Content, FileError, Inheritance, Store, Transaction, WantedFile};
 use holdfast_secrets::Values;
 use std::{path::Path, sync::Arc, time::Duration};
 use tokio::sync::OwnedMutexGuard;
@@ -22,6 +27,7 @@ pub struct Installation {
     pub values: Arc<Values>,
     pub spec: WorkloadSpec,
     pub process: Process,
+    pub provision: Provision,
 }
 
 async fn blocking<T: Send + 'static>(
@@ -48,9 +54,28 @@ async fn undo(mut transaction: Transaction, why: Text) -> Text {
 }
 
 impl Installation {
-    /// Installs the files for a start. The check runs only if a file changes, so that it can't hold up a plain restart.
+    /// Installs the files for a start, with the first values of its secrets that pass the checks.
     pub async fn before_start(self) -> Result<Installed, Text> {
         let _locks = self.lock().await;
+        let mut first_error = None;
+        for Candidate { installation, earlier_secrets, secrets_through, mismatch } in self.candidates() {
+            let installed = match mismatch {
+                Some(why) => Err(why),
+                None => installation.install().await,
+            };
+            match installed {
+                Ok(has_changed_files) => {
+                    let refusal = first_error.filter(|_| !earlier_secrets.is_empty());
+                    return Ok(Installed { has_changed_files, secrets_through, earlier_secrets, refusal });
+                }
+                Err(why) => first_error = first_error.or(Some(why)),
+            }
+        }
+        Err(first_error.expect("the newest values are always a candidate"))
+    }
+
+    /// Returns whether a file has changed. The check runs only then, so that it can't hold up a plain restart.
+    async fn install(&self) -> Result<bool, Text> {
         let staged = self.stage().await?;
         let has_changed_files = staged.changes_files();
         // The check of a container runs inside it, so only a reload has one.
@@ -60,10 +85,7 @@ impl Installation {
             None => apply(staged).await?,
         };
         commit(applied).await;
-        Ok(Installed {
-            has_changed_files,
-            secrets_through: self.values.newest_of(self.spec.loaded_secrets()),
-        })
+        Ok(has_changed_files)
     }
 
     /// Installs the file of the workload's unit, if that is one of its files and the host has none. A host without the
@@ -114,6 +136,12 @@ impl Installation {
             owner: file.owner.clone().or(reader),
             group: file.group.clone(),
             mode: file.mode.or(executable),
+            inheritance: self
+                .provision
+                .file_access
+                .get(path)
+                .cloned()
+                .map_or(Inheritance::Local, Inheritance::Shared),
         })
     }
 

@@ -1,14 +1,15 @@
 //! Gives a running instance new files. It gets the old ones back if the check or the reload fails, or if a health check
 //! that passed before doesn't pass afterwards.
 
-use super::{Installation, apply, command::HostCommand, commit, undo};
+use super::{Installation, apply, blocking, candidates::Candidate, command::HostCommand, commit, undo};
 use crate::{
     drivers::{Notification, runtime},
     exec_check::{ExecCheck, Target},
     probe::CheckProber,
 };
 use cluster_core::{
-    ledger::{CheckSpec, Probe, ReloadSpec, StopSignal, WorkloadSpec},
+    host::Reloaded,
+    ledger::{CheckSpec, Probe, ReloadSpec, Secret, StopSignal, WorkloadSpec},
     text::{
         Text, ToText as _,
         catalogue::{checks, files, records},
@@ -37,18 +38,84 @@ struct Reloading {
 }
 
 impl Installation {
-    /// Returns the highest version of the secrets that the instance has in its files now.
-    pub async fn reload(self, running: WorkloadSpec, target: Target) -> Result<u64, Text> {
+    /// `started_with`: as in `Effect::Reload`.
+    pub async fn reload(
+        self,
+        running: WorkloadSpec,
+        target: Target,
+        started_with: Option<u64>,
+    ) -> Result<Reloaded, Text> {
         let method = self.spec.reload_method().ok_or_else(|| files::NO_RELOAD.with(&[&self.spec.name]))?;
         let _locks = self.lock().await;
-        let reloading = Reloading { new: self, running, method, target, prober: CheckProber::new() };
-        let Installation { values, spec, .. } = &reloading.new;
-        reloading.run().await.map_err(|why| why.filtered(|said| values.mask(spec.secret_names(), said)))?;
-        Ok(values.newest_of(spec.loaded_secrets()))
+        let mut candidates = self.candidates();
+        // A refused value must not hold up an update of the files. Any other reload is meant to load the newest values.
+        if running.files == self.spec.files {
+            candidates.retain(|candidate| candidate.earlier_secrets.is_empty());
+        }
+        let mut first_error = None;
+        for Candidate { installation, secrets_through, mismatch, .. } in candidates {
+            let reloading = Reloading {
+                new: installation,
+                running: running.clone(),
+                method: method.clone(),
+                target: target.clone(),
+                prober: CheckProber::new(),
+            };
+            let outcome = match mismatch {
+                Some(why) => Err(why),
+                None => reloading.reload_or_check(started_with, secrets_through).await,
+            };
+            match outcome {
+                Ok(reloaded) => return Ok(reloaded),
+                Err(why) => first_error = first_error.or(Some(why)),
+            }
+        }
+        let why = first_error.expect("the newest values are always a candidate");
+        Err(why.filtered(|said| self.values.mask(self.spec.secret_names(), said)))
     }
 }
 
 impl Reloading {
+    /// Files that need a restart are only checked, while the instance still runs.
+    async fn reload_or_check(
+        &self,
+        started_with: Option<u64>,
+        secrets_through: u64,
+    ) -> Result<Reloaded, Text> {
+        let Some(path) = self.file_that_needs_restart(started_with).await? else {
+            return self.run().await.map(|()| Reloaded::Done { secrets_through });
+        };
+        if !self.method.check.is_empty() {
+            let mut checked = self.check_and_apply(self.new.stage().await?).await?;
+            blocking(move || checked.undo()).await?;
+        }
+        Ok(Reloaded::NeedsRestart { path })
+    }
+
+    async fn file_that_needs_restart(&self, started_with: Option<u64>) -> Result<Option<String>, Text> {
+        let changed = started_with.map(|version| self.changed_since_start(version)).unwrap_or_default();
+        let variables = &self.new.spec.exec.secrets;
+        if let Some(path) = changed.iter().find(|path| {
+            variables.values().any(|source| matches!(source, Secret::File(file) if file == *path))
+        }) {
+            return Ok(Some(path.clone()));
+        }
+        let Some(unit) = self.new.spec.driver.unit().filter(|_| !changed.is_empty()) else { return Ok(None) };
+        let found = timeout(self.limit(), holdfast_systemd::first_read_at_start(unit, &changed)).await;
+        found.map_err(|_| checks::NO_ANSWER.with(&[&self.limit()]))?.map_err(|error| error.to_text())
+    }
+
+    /// The disk doesn't show this: another workload, or an agent that was killed, may have installed the new files.
+    fn changed_since_start(&self, started_with: u64) -> Vec<String> {
+        let (old, new) = (&self.running.files, &self.new.spec.files);
+        let changed = new.iter().filter(|(path, file)| {
+            old.get(*path).is_none_or(|known| known.source != file.source)
+                || self.new.values.newest_of(file.secret_names()) > started_with
+        });
+        let removed = old.keys().filter(|path| !new.contains_key(*path));
+        changed.map(|(path, _)| path).chain(removed).cloned().collect()
+    }
+
     async fn run(&self) -> Result<(), Text> {
         let passing = self.passing_checks().await;
         let staged = self.new.stage().await?;

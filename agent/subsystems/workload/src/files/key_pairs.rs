@@ -1,0 +1,67 @@
+//! Notices that only one of a certificate and its private key has changed.
+//!
+//! Two secrets are a pair if their last good values match. So a workload needn't declare pairs, and unrelated keys and
+//! certificates hold nothing up.
+
+use cluster_core::text::{Text, catalogue::secrets};
+use rustls::{
+    crypto::aws_lc_rs::sign::any_supported_type,
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
+};
+use std::collections::BTreeMap;
+
+/// The values of a workload's secrets, by name.
+pub type Contents<'a> = BTreeMap<&'a str, &'a [u8]>;
+
+/// Describes the first key that had a certificate, and has none now.
+pub fn find_mismatch(last_good: &Contents<'_>, newest: &Contents<'_>) -> Option<Text> {
+    last_good.iter().find_map(|(key, value)| {
+        let certificate = certificate_of(&public_key(value)?, last_good)?;
+        let is_unmatched = certificate_of(&public_key(newest.get(key)?)?, newest).is_none();
+        is_unmatched.then(|| secrets::KEY_MISMATCH.with(&[&certificate, key]))
+    })
+}
+
+/// The SubjectPublicKeyInfo of a private key in PEM. `None` also for an encrypted key, and for a rare algorithm.
+fn public_key(pem: &[u8]) -> Option<Vec<u8>> {
+    let key = any_supported_type(&PrivateKeyDer::from_pem_slice(pem).ok()?).ok()?;
+    key.public_key().map(|info| info.to_vec())
+}
+
+/// The secret with a certificate for this key. Each version of X.509 contains the SubjectPublicKeyInfo byte for byte.
+fn certificate_of<'a>(public_key: &[u8], contents: &Contents<'a>) -> Option<&'a str> {
+    let has_key = |pem: &[u8]| {
+        let mut certificates = CertificateDer::pem_slice_iter(pem).map_while(Result::ok);
+        certificates.any(|certificate| certificate.windows(public_key.len()).any(|part| part == public_key))
+    };
+    contents.iter().find(|(_, pem)| has_key(pem)).map(|(name, _)| *name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pair() -> (String, String) {
+        let made = rcgen::generate_simple_self_signed(["shop.example".to_owned()]).unwrap();
+        (made.cert.pem(), made.signing_key.serialize_pem())
+    }
+
+    fn contents<'a>(certificate: &'a str, key: &'a str) -> Contents<'a> {
+        [("certificate", certificate.as_bytes()), ("key", key.as_bytes())].into()
+    }
+
+    #[test]
+    fn a_certificate_and_its_key_change_together() {
+        let ((old, old_key), (new, new_key)) = (pair(), pair());
+        let good = contents(&old, &old_key);
+        assert!(find_mismatch(&good, &contents(&new, &old_key)).is_some());
+        assert!(find_mismatch(&good, &contents(&old, &new_key)).is_some());
+        assert!(find_mismatch(&good, &contents("truncated", &old_key)).is_some());
+        assert_eq!(find_mismatch(&good, &contents(&new, &new_key)), None);
+        assert_eq!(
+            find_mismatch(&contents(&old, &new_key), &contents(&new, &old_key)),
+            None,
+            "they were no pair"
+        );
+    }
+}

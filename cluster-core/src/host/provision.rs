@@ -1,0 +1,48 @@
+//! What a host needs besides the specification to give an instance its files and secrets.
+
+use crate::ledger::{FileAccess, Ledger, Workload};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Provision {
+    pub last_good: Option<LastGood>,
+    /// As `Workload::file_access`.
+    pub file_access: BTreeMap<String, Option<FileAccess>>,
+}
+
+/// The alternative to the newest values of secrets. An instance gets all of these values, or none.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastGood {
+    /// By the name of the secret.
+    pub versions: BTreeMap<String, u64>,
+    /// An instance with these values has all secrets up to this version.
+    pub through: u64,
+    /// They are tried before the newest values.
+    pub is_preferred: bool,
+}
+
+impl Provision {
+    #[must_use]
+    pub fn of(ledger: &Ledger, workload: &Workload) -> Self {
+        Self { last_good: LastGood::of(ledger, workload), file_access: workload.file_access.clone() }
+    }
+
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+impl LastGood {
+    fn of(ledger: &Ledger, workload: &Workload) -> Option<Self> {
+        let stored = &ledger.secrets.values;
+        let mut versions = workload.rotation.as_ref()?.last_good.clone();
+        versions.retain(|name, version| {
+            stored.get(name).is_some_and(|secret| secret.earlier.iter().any(|kept| kept.version == *version))
+        });
+        let first_lacked = versions.keys().map(|name| stored[name].version).min()?;
+        let is_preferred = workload.refusal().is_some_and(|refusal| refusal.starts_with_last_good);
+        Some(Self { versions, through: first_lacked.saturating_sub(1), is_preferred })
+    }
+}

@@ -1,0 +1,272 @@
+//! Keeps the last good values of a service's secrets until one of its instances serves with the new ones.
+//!
+//! A start tries the new values first. Once the service has refused them, starts use the last good values. If those fail,
+//! too, starts alternate: a database may have received the new password meanwhile.
+
+use super::state::{Refusal, Rotation, StoredSecret};
+use crate::{
+    ids::Generation,
+    ledger::{
+        EventType, Feature, Ledger, Mark, Placement, Reload, Report, Slot, Workload,
+        apply::Entry,
+        databases::roles::stale,
+        instances::apply::{ReportedInstance, describe_failure},
+        validate::Checked,
+    },
+    limits::{EARLIER_VALUES_MAX, SENTENCE_BYTES},
+    text::{Text, catalogue::secrets},
+    time::WallTime,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// When a secret is set again, an instance without checks must have run this long for its value to be the last good one.
+const RAN_BEFORE_NEXT_VALUE_MS: u64 = 1_000;
+
+impl Workload {
+    #[must_use]
+    pub fn refusal(&self) -> Option<&Refusal> {
+        self.rotation.as_ref()?.refusal.as_ref()
+    }
+
+    /// The secrets whose newest values it hasn't accepted yet.
+    pub fn rotated_secrets(&self) -> impl Iterator<Item = &str> {
+        self.rotation.iter().flat_map(|rotation| rotation.last_good.keys()).map(String::as_str)
+    }
+
+    /// Says which new values the service has refused, and why.
+    #[must_use]
+    pub fn describe_refusal(&self) -> Option<Text> {
+        let reason = &self.refusal()?.reason;
+        let names: Vec<&str> = self.rotated_secrets().collect();
+        Some(secrets::REFUSED.with(&[&self.spec.name, &Text::names(&names), reason]))
+    }
+}
+
+impl Ledger {
+    /// The secrets of which this instance has a new value that the workload hasn't accepted yet.
+    #[must_use]
+    pub fn values_on_trial(&self, workload: &Workload, placement: &Placement) -> Vec<String> {
+        let is_used = |name: &str| workload.spec_of(placement).loaded_secrets().any(|used| used == name);
+        let is_on_trial = |name: &&str| {
+            if is_used(name) {
+                !self.has_old_value(workload, placement, name)
+            } else {
+                // The present version runs without this secret, and so needs no value of it.
+                !workload.is_outdated(placement)
+            }
+        };
+        workload.rotated_secrets().filter(is_on_trial).map(str::to_owned).collect()
+    }
+
+    /// Keeps the present value for the services that use it. Returns the earlier values for the record that replaces it.
+    pub(super) fn begin_rotation(&mut self, entry: &Entry<'_>, name: &str) -> Vec<StoredSecret> {
+        let present = self.secrets.values.get(name).filter(|_| self.has(Feature::LastGoodSecrets));
+        let Some(mut present) = present.cloned() else { return Vec::new() };
+        let is_readable = self.secrets.key(present.key).is_some_and(|key| self.holders_of(key).count() > 0);
+        let mut earlier = core::mem::take(&mut present.earlier);
+        if !is_readable {
+            return earlier;
+        }
+        let users: Vec<(String, bool)> = self
+            .services_that_load(name)
+            .map(|user| (user.spec.name.clone(), self.serves_with_newest(user, name, entry.now)))
+            .collect();
+        for (user, is_accepted) in users {
+            let Some(workload) = self.workloads.get_mut(&user) else { continue };
+            let last_good = &mut workload.rotation.get_or_insert_default().last_good;
+            if is_accepted || !last_good.contains_key(name) {
+                last_good.insert(name.to_owned(), present.version);
+            }
+        }
+        earlier.push(present);
+        earlier
+    }
+
+    fn services_that_load<'l>(&'l self, name: &'l str) -> impl Iterator<Item = &'l Workload> {
+        self.workloads.values().filter(move |workload| {
+            workload.spec.is_service() && workload.spec.loaded_secrets().any(|used| used == name)
+        })
+    }
+
+    /// A script may set the next value before the leader has recorded that the present one is accepted.
+    fn serves_with_newest(&self, workload: &Workload, name: &str, now: WallTime) -> bool {
+        let serves = |slot: &Slot| {
+            let Some(placement) = slot.placement.as_ref().filter(|_| slot.failure.is_none()) else {
+                return false;
+            };
+            let spec = workload.spec_of(placement);
+            let is_proven =
+                |since| !spec.checks.is_empty() || now.since_ms(since) >= RAN_BEFORE_NEXT_VALUE_MS;
+            placement.serves_since(spec).is_some_and(is_proven)
+                && self.values_on_trial(workload, placement).iter().any(|tried| tried == name)
+        };
+        workload.slots.values().any(serves)
+    }
+
+    /// The new value may be what the refused ones lacked, such as the key of a certificate.
+    pub(super) fn resume_rotations(&mut self, name: &str) {
+        let users: Vec<String> = self.services_that_load(name).map(|user| user.spec.name.clone()).collect();
+        for user in users {
+            self.resume_rotation(&user);
+        }
+    }
+
+    /// Forgets a refusal, and repeats the orders that it has cancelled.
+    pub(in crate::ledger) fn resume_rotation(&mut self, name: &str) {
+        if self.workloads.get(name).and_then(Workload::refusal).is_none() {
+            return;
+        }
+        let Some(workload) = self.workloads.get_mut(name) else { return };
+        workload.placed_mut().for_each(Placement::forget_failed_reload);
+        let Some(rotation) = &mut workload.rotation else { return };
+        rotation.refusal = None;
+        for secret in rotation.ordered.clone() {
+            self.order_new_value(name, &secret);
+        }
+    }
+
+    /// Orders a reload or a restart of each instance with an old value. One that is away gets the order when it returns.
+    pub(super) fn order_new_value(&mut self, name: &str, secret: &str) {
+        let Some(workload) = self.workloads.get(name) else { return };
+        let spec = &workload.spec;
+        let is_reloaded = spec.reloads_files() && spec.secrets_in_variables().all(|used| used != secret);
+        self.change_instances_with_old_value(name, secret, |placement| {
+            if is_reloaded {
+                placement.reload = Some(Reload::Wanted);
+            } else {
+                placement.restart_ordered = true;
+            }
+        });
+    }
+
+    fn change_instances_with_old_value(&mut self, name: &str, secret: &str, change: impl Fn(&mut Placement)) {
+        let Some(workload) = self.workloads.get(name) else { return };
+        let away = self.away.get(name).into_iter().flatten().map(|away| &away.placement);
+        let behind: BTreeSet<Generation> = workload
+            .placed()
+            .chain(away)
+            .filter(|placement| self.has_old_value(workload, placement, secret))
+            .map(|placement| placement.generation)
+            .collect();
+        let Some(workload) = self.workloads.get_mut(name) else { return };
+        let away = self.away.get_mut(name).into_iter().flatten().map(|away| &mut away.placement);
+        workload
+            .placed_mut()
+            .chain(away)
+            .filter(|placement| behind.contains(&placement.generation))
+            .for_each(change);
+    }
+
+    /// Records the refusal, and spares the instances that the new values haven't reached.
+    pub(in crate::ledger) fn refuse_new_values(&mut self, entry: &Entry<'_>, name: &str, reason: &Text) {
+        let Some(workload) = self.workloads.get_mut(name) else { return };
+        let Some(rotation) = &mut workload.rotation else { return };
+        let refusal = Refusal {
+            reason: reason.clipped(SENTENCE_BYTES),
+            starts_with_last_good: workload.spec.update.rollback,
+        };
+        let is_first = rotation.refusal.replace(refusal).is_none();
+        let ordered = rotation.ordered.clone();
+        let Some(summary) = workload.describe_refusal().filter(|_| is_first) else { return };
+        self.event(entry, EventType::WorkloadApplied, name, summary, &[]);
+        for secret in ordered {
+            self.change_instances_with_old_value(name, &secret, |placement| {
+                placement.reload.take_if(|reload| *reload == Reload::Wanted);
+                placement.restart_ordered = false;
+            });
+        }
+    }
+
+    /// Decides with which values the successor of a failed instance starts. Comes before the report is applied.
+    pub(in crate::ledger) fn note_failure_in_rotation(
+        &mut self,
+        entry: &Entry<'_>,
+        reported: ReportedInstance<'_>,
+        report: &Report,
+    ) {
+        let (Report::Restarting { exit, detail, lease_ended: false, .. } | Report::GaveUp { exit, detail }) =
+            report
+        else {
+            return;
+        };
+        let name = reported.workload;
+        let Some(workload) = self.workloads.get(name).filter(|found| found.rotation.is_some()) else {
+            return;
+        };
+        let Some(slot) = workload.slots.get(&reported.index) else { return };
+        let Some(placement) = slot.placement.as_ref().filter(|placed| placed.evicted.is_none()) else {
+            return;
+        };
+        let on_trial = self.values_on_trial(workload, placement);
+        let had_new_value = workload
+            .spec_of(placement)
+            .loaded_secrets()
+            .any(|used| on_trial.iter().any(|tried| tried == used));
+        if had_new_value {
+            self.refuse_new_values(entry, name, &describe_failure(*exit, detail));
+        } else if slot.failure.is_some()
+            && let Some(Rotation { refusal: Some(refusal), .. }) = self.rotation_mut(name)
+        {
+            refusal.starts_with_last_good = false;
+        }
+    }
+
+    pub(super) fn accept_new_values(
+        &mut self,
+        name: &str,
+        generation: Generation,
+        since: WallTime,
+    ) -> Checked {
+        let workload = self.workloads.get(name).ok_or_else(|| stale("the acceptance"))?;
+        let still_serves = |placed: &&Placement| {
+            placed.generation == generation && placed.serves_since(workload.spec_of(placed)) == Some(since)
+        };
+        let placement = workload.placed().find(still_serves).ok_or_else(|| stale("the acceptance"))?;
+        let accepted = self.values_on_trial(workload, placement);
+        if accepted.is_empty() {
+            return Err(stale("the acceptance"));
+        }
+        self.resume_rotation(name);
+        let Some(workload) = self.workloads.get_mut(name) else { return Ok(()) };
+        if let Some(rotation) = &mut workload.rotation {
+            rotation.last_good.retain(|secret, _| !accepted.contains(secret));
+            rotation.ordered.retain(|secret| !accepted.contains(secret));
+        }
+        workload.rotation.take_if(|rotation| rotation.last_good.is_empty());
+        Ok(())
+    }
+
+    fn rotation_mut(&mut self, name: &str) -> Option<&mut Rotation> {
+        self.workloads.get_mut(name)?.rotation.as_deref_mut()
+    }
+
+    /// Drops the earlier values that no service needs, and the oldest ones beyond the limit.
+    pub(super) fn forget_earlier_values(&mut self, entry: &Entry<'_>) {
+        if self.secrets.values.values().all(|secret| secret.earlier.is_empty()) {
+            return;
+        }
+        let mut needed: BTreeMap<&str, BTreeSet<u64>> = BTreeMap::new();
+        for rotation in self.workloads.marked(Mark::Rotating).filter_map(|(_, found)| found.rotation.as_ref())
+        {
+            for (name, version) in &rotation.last_good {
+                needed.entry(name).or_default().insert(*version);
+            }
+        }
+        let mut over_limit = Vec::new();
+        for (name, secret) in self.secrets.values.iter_mut() {
+            let versions = needed.remove(name.as_str()).unwrap_or_default();
+            secret.earlier.retain(|value| versions.contains(&value.version));
+            if secret.earlier.len() > EARLIER_VALUES_MAX {
+                secret.earlier.remove(0);
+                over_limit.push(name.clone());
+            }
+        }
+        for name in over_limit {
+            self.operator_event(
+                entry,
+                &name,
+                secrets::OLDEST_VALUE_DROPPED.with(&[&name, &EARLIER_VALUES_MAX]),
+            );
+        }
+    }
+}
