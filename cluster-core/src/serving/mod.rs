@@ -4,14 +4,16 @@
 //! (`ledger/failures/interruptions.rs`). After the deadline the leader opens a failure record (`recovery/overdue.rs`), and
 //! `WorkloadDown` fires. No recovery decision reads that record, so a deadline never stops or moves an instance.
 //!
-//! A paused instance needs no deadline here: its node has lost its lease, which is a failure of its own.
+//! An instance that its guard has paused needs no deadline here: its node has lost its lease, which is a failure of its own.
 
 #[cfg(test)]
 mod tests;
 
 use crate::{
     database::{Database, volume::Volume},
-    ledger::{CheckSpec, InstanceState, Ledger, Placement, READY_CHECK, Slot, TRANSFER_MS, Workload},
+    ledger::{
+        CheckSpec, InstanceState, Ledger, Placement, READY_CHECK, ServiceStatus, Slot, TRANSFER_MS, Workload,
+    },
     recovery::{
         placement::is_candidate, places::is_excluded, relations::awaited_by_start,
         waits_for_data::why_it_waits,
@@ -124,10 +126,13 @@ fn state_of_server(database: &Database<'_>, slot: &Slot) -> State {
 
 fn state_of_placed(ledger: &Ledger, workload: &Workload, placement: &Placement) -> State {
     let spec = workload.spec_of(placement);
+    // A Compose project keeps its readiness, and so its address, while one of its containers restarts.
+    let is_ready =
+        placement.serves_since(spec).is_some() && ServiceStatus::why_not_ready(&placement.services).is_none();
     let writes_are_blocked = spec.storage.has_volume()
         && Volume::of_service(ledger, &spec.name).is_some_and(|volume| volume.copies.blocks_writes());
     State::Interrupted(match placement.state {
-        InstanceState::Running if placement.serves_since(spec).is_none() => Stage::NotReady,
+        InstanceState::Running if !is_ready => Stage::NotReady,
         InstanceState::Running if writes_are_blocked => Stage::WritesBlocked,
         InstanceState::Running => return State::Serving,
         InstanceState::Pending | InstanceState::Starting => Stage::Preparing,
@@ -194,6 +199,8 @@ fn why_not_ready(placement: &Placement) -> Option<Text> {
     if let Some(readiness) = placement.checks.get(READY_CHECK).filter(|result| !result.passing) {
         return Some(readiness.output.clone());
     }
-    let (check, result) = placement.checks.iter().find(|(_, result)| !result.passing)?;
-    Some(records::CHECK_FAILED.with(&[check, &result.output]))
+    match placement.checks.iter().find(|(_, result)| !result.passing) {
+        Some((check, result)) => Some(records::CHECK_FAILED.with(&[check, &result.output])),
+        None => ServiceStatus::why_not_ready(&placement.services),
+    }
 }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     availability::{By, availability},
-    ledger::{Body, Exit, FEATURE_LEVEL, FailureState, Report, WorkloadSpec},
+    ledger::{Body, Exit, FEATURE_LEVEL, FailureState, Report, ServiceState, WorkloadSpec},
     recovery::harness::{Play, WALL, replicas, singleton},
 };
 
@@ -130,6 +130,17 @@ fn an_overdue_workload_still_waits_for_its_predecessor_whose_alert_covers_it() {
     report_readiness(&mut play, true);
     play.run(60_000);
     assert_eq!((play.count("alert"), play.ledger.unended_failures().count()), (1, 0), "{:#?}", play.trace);
+}
+
+#[test]
+fn a_project_serves_only_while_all_its_containers_are_up() {
+    let mut play = running(FEATURE_LEVEL, vec![singleton("db")]);
+    for (state, open_failures) in [(ServiceState::Starting, 1), (ServiceState::Healthy, 0)] {
+        let service = ServiceStatus { name: "sql".into(), number: 1, state, restarts: 0, last_failure: None };
+        play.report("db", 0, Report::Services { services: vec![service] });
+        play.run(130_000);
+        assert_eq!(play.ledger.open_failures().count(), open_failures);
+    }
 }
 
 #[test]

@@ -39,6 +39,7 @@ pub enum Health {
     Starting,
     Healthy,
     Unhealthy,
+    Paused,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -259,7 +260,7 @@ impl Supervisor {
             let is_wanted = match run.health {
                 Some(Health::Starting) => container.probes_early && !run.has_passed,
                 Some(Health::Unhealthy) => !self.in_maintenance,
-                Some(Health::NoCheck | Health::Healthy) | None => false,
+                Some(Health::NoCheck | Health::Healthy | Health::Paused) | None => false,
             };
             if is_wanted && run.probe_at.take_if(|at| now >= *at).is_some() {
                 effects.push(Effect::Probe(key.clone()));
@@ -402,6 +403,7 @@ impl Supervisor {
             number: key.number,
             state: match &container.phase {
                 Phase::Completed => ServiceState::Completed,
+                Phase::Running(run) if run.health == Some(Health::Paused) => ServiceState::Waiting,
                 Phase::Running(run) if run.has_passed => ServiceState::Healthy,
                 Phase::Running(run) if run.is_up() => ServiceState::Running,
                 _ if container.last_failure.is_some() => ServiceState::Restarting,

@@ -20,6 +20,8 @@ const SLOW_AFTER: Duration = Duration::from_secs(1);
 pub const USUAL_PROBE_TIME: Duration = Duration::from_secs(30);
 /// How late the first probe may be. Podman runs none on a host without systemd.
 const FIRST_PROBE_MARGIN: Duration = Duration::from_secs(60);
+/// A container stays ready during a shorter pause, such as that of `docker commit`.
+const SHORT_PAUSE: Duration = Duration::from_secs(20);
 
 /// Follows the health of a running container. Returns once its status can't change any more.
 pub async fn follow(
@@ -61,6 +63,8 @@ struct Judge {
     engine_troubled_at: Option<Timestamp>,
     /// Since when the engine has answered, if it has run no probe.
     unprobed_since: Instant,
+    /// Since when a container that was ready has been paused.
+    paused_since: Option<Instant>,
 }
 
 impl Judge {
@@ -70,7 +74,7 @@ impl Judge {
             output: checks::WAITS_FOR_CONTAINER.text(),
             stop_timeout_ms: Some(stop_timeout_ms),
         };
-        Self { status, is_final: false, engine_troubled_at: None, unprobed_since: now }
+        Self { status, is_final: false, engine_troubled_at: None, unprobed_since: now, paused_since: None }
     }
 
     fn conclude(&mut self, output: &Text) {
@@ -78,7 +82,25 @@ impl Judge {
             (Readiness::Ready, output.to_owned(), true);
     }
 
+    /// The engine runs no probe in a paused container, so no failed one would show that it doesn't serve.
+    fn follow_pause(&mut self, now: Instant, is_paused: bool) {
+        match (self.paused_since, is_paused) {
+            (None, true) if self.status.readiness == Readiness::Ready => self.paused_since = Some(now),
+            (Some(since), true) if now.duration_since(since) >= SHORT_PAUSE => {
+                self.status.readiness = Readiness::Starting;
+                self.status.output = checks::CONTAINER_PAUSED.text();
+            }
+            (Some(_), false) => {
+                self.paused_since = None;
+                self.status.readiness = Readiness::Ready;
+                self.status.output = checks::HEALTHCHECK_PASSES.text();
+            }
+            _ => {}
+        }
+    }
+
     fn step(&mut self, now: Instant, found: &ContainerInspectResponse) {
+        self.follow_pause(now, found.state.as_ref().is_some_and(|state| state.paused == Some(true)));
         // Docker calls a container unhealthy that is paused or has ended.
         let state =
             found.state.as_ref().filter(|state| state.running == Some(true) && state.paused != Some(true));
@@ -173,6 +195,17 @@ mod tests {
         assert_eq!(step(&mut judge, &probed("healthy", 0, 2)), Ready);
         assert_eq!(step(&mut judge, &probed("unhealthy", 1, 3)), Unhealthy);
         assert_eq!(judge.status.output, "the HEALTHCHECK of the image exited with code 1: no db");
+    }
+
+    #[test]
+    fn a_container_is_not_ready_during_a_long_pause() {
+        let mut judge = Judge::new(0, Instant::now());
+        let paused = serde_json::from_value(json!({ "State": { "Running": true, "Paused": true } })).unwrap();
+        assert_eq!(step(&mut judge, &probed("healthy", 0, 1)), Ready);
+        assert_eq!(step(&mut judge, &paused), Ready);
+        judge.step(Instant::now() + SHORT_PAUSE, &paused);
+        assert_eq!(judge.status.readiness, Starting);
+        assert_eq!(step(&mut judge, &probed("unhealthy", 0, 1)), Ready);
     }
 
     #[test]

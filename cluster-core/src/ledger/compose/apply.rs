@@ -12,7 +12,7 @@ use crate::{
 use std::collections::BTreeMap;
 
 impl Ledger {
-    /// A service that was restarted is an event. It becomes a failure only if its instance exits.
+    /// A service that was restarted is an event. It becomes a failure only if its instance exits or misses its deadline.
     pub(in crate::ledger) fn apply_services(
         &mut self,
         entry: &Entry<'_>,

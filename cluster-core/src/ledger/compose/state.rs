@@ -62,7 +62,7 @@ pub struct ServiceStatus {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ServiceState {
-    /// For the services that it depends on.
+    /// For the services that it depends on, or for `docker unpause`.
     Waiting,
     Starting,
     /// It has no health check.

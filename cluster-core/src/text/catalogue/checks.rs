@@ -41,4 +41,5 @@ templates! {
     3336 NOT_SERVING "Workload {0} hasn't served for {1}, because {2}; see `holdfast workload show {0}`."
     3337 INSTANCE_NOT_SERVING "Instance {3} of workload {0} hasn't served for {1}, because {2}; see `holdfast workload \
         show {0}`."
+    3338 CONTAINER_PAUSED "the container is paused"
 }

@@ -103,33 +103,29 @@ impl Containers {
         Started { launch, names, is_missing }
     }
 
-    /// `None` while the container is paused. `may_complete`: it matters who has stopped it.
-    pub async fn observe(&self, key: Key, may_complete: bool) -> Result<Option<Event>, EngineError> {
+    /// `may_complete`: it matters who has stopped it.
+    pub async fn observe(&self, key: Key, may_complete: bool) -> Result<Event, EngineError> {
         let found = match ask(self.docker.inspect_container(&self.name(&key), None)).await {
-            Err(error) if has_status(&error, 404) => return Ok(Some(Event::Removed(key))),
+            Err(error) if has_status(&error, 404) => return Ok(Event::Removed(key)),
             found => found?,
         };
         let state = found.state.clone().unwrap_or_default();
         if let Some(End::Exited { code, out_of_memory, .. }) = follow::ended(&state) {
             let by_itself = may_complete && code == 0 && self.has_exited_by_itself(&found).await?;
-            return Ok(Some(Event::Exited {
-                key,
-                code,
-                by_itself,
-                out_of_memory: out_of_memory && code != 0,
-            }));
+            return Ok(Event::Exited { key, code, by_itself, out_of_memory: out_of_memory && code != 0 });
         }
         if state.running != Some(true) {
-            return Ok(Some(Event::Removed(key)));
+            return Ok(Event::Removed(key));
         }
         let check = found.config.as_ref().and_then(|config| config.healthcheck.as_ref());
         let health = match state.health.and_then(|health| health.status) {
+            _ if state.paused == Some(true) => Health::Paused,
             _ if !check.is_some_and(has_command) => Health::NoCheck,
             Some(HealthStatusEnum::HEALTHY) => Health::Healthy,
             Some(HealthStatusEnum::UNHEALTHY) => Health::Unhealthy,
             _ => Health::Starting,
         };
-        Ok((state.paused != Some(true)).then_some(Event::Runs(key, health)))
+        Ok(Event::Runs(key, health))
     }
 
     /// A server also exits with code 0 after `docker stop`, or when its engine shuts down. The engine's recent events show

@@ -162,7 +162,8 @@ impl Supervision {
             .supervisor
             .running()
             .map(|key| containers.observe(key.clone(), services[&key.service].completes));
-        let mut results = join_all(observations).await;
+        let mut results: Vec<_> =
+            join_all(observations).await.into_iter().map(|result| result.map(Some)).collect();
         if results.is_empty() {
             results.push(crate::check::ask(containers.docker.ping()).await.map(|_| None));
         }
