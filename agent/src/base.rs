@@ -4,6 +4,7 @@ use crate::input::Input;
 use cluster_core::ids::{BootId, Incarnation};
 use holdfast_consensus::Consensus;
 use holdfast_node::{LocalNode, propose::Proposer, replica::Replica};
+use holdfast_peer::setups::Setups;
 use holdfast_secrets::Vault;
 use holdfast_workload::supervisor::Supervisor;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ pub struct Base {
     pub proposer: Arc<Proposer>,
     pub supervisor: Arc<Supervisor>,
     pub vault: Arc<Vault>,
+    pub setups: Setups,
     /// The thread for work that must not delay heartbeats.
     pub requests: Handle,
     /// The inputs of the event loop.

@@ -25,6 +25,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "names",
             "recording",
             "probes",
+            "standby",
             "observation",
             "export-feed",
             "connections",

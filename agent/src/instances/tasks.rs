@@ -79,6 +79,8 @@ pub fn start(
         holdfast_workload::files::watch::run(local.clone(), store.clone(), base.vault.values()),
         &base.requests,
     );
+    let standby = holdfast_standby::Checker::new(local.clone(), base.setups.clone(), base.vault.values());
+    tasks.spawn_on(standby.run(), &base.requests);
     tasks.spawn_on(holdfast_probes::outdated::watch(local.clone()), &base.requests);
     tasks.spawn_on(holdfast_probes::inventory::watch(local.clone()), &base.requests);
     let setup = Setup {

@@ -56,6 +56,7 @@ use holdfast_peer::{
     refused::Refused,
     sender::{NodeProof, Sender},
     server::PeerHandler,
+    setups::Setups,
 };
 use holdfast_probes::connect;
 use holdfast_recording::Recorder;
@@ -68,6 +69,7 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub struct Handler {
     pub vault: Arc<Vault>,
+    pub setups: Setups,
     pub identity: Identity,
     pub incarnation: Incarnation,
     pub membership: ClusterMembership,
@@ -247,6 +249,11 @@ impl PeerHandler for Handler {
                 authority.ok_or_else(|| Refused::Unavailable("this node doesn't have the key".into()))?;
             Ok(authority.to_pem())
         })
+    }
+
+    fn setups(&self, cluster: ClusterId) -> Result<&Setups, Refused> {
+        self.check_cluster(cluster)?;
+        Ok(&self.setups)
     }
 
     fn secret_keys(&self, cluster: ClusterId, from: NodeId) -> Result<String, Refused> {

@@ -45,6 +45,7 @@ pub fn handler(
         inputs: base.inputs.clone(),
     });
     Arc::new(Handler {
+        setups: base.setups.clone(),
         connections: cluster.connections.clone(),
         vault: base.vault.clone(),
         identity: local.identity.clone(),

@@ -238,6 +238,7 @@ impl Startup {
         };
         let (incarnation, supervisor) = (Incarnation(dir.identity.incarnation), self.supervisor.clone());
         Ok(Base {
+            setups: Default::default(),
             requests: runtimes.requests.clone(),
             vault: Arc::new(Vault::open(&self.identity.data_dir)?),
             local,

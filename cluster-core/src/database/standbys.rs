@@ -3,8 +3,11 @@
 use super::Database;
 use crate::{
     ids::NodeId,
-    ledger::{Confirming, ServerState, Standby},
-    recovery::slot_needs::{Need, need},
+    ledger::{Confirming, ServerState, Standby, service_of_volume},
+    recovery::{
+        reservations::Reservations,
+        slot_needs::{Need, need},
+    },
 };
 
 /// What speaks against a standby, the most important first. The standby with the lowest value is chosen.
@@ -13,6 +16,7 @@ struct Drawbacks {
     is_not_switched_to: bool,
     is_to_end: bool,
     is_impaired: bool,
+    reservations: Reservations,
     delays_commits: bool,
     /// During a change of the confirming standby, no standby could be promoted.
     needs_change: bool,
@@ -34,7 +38,15 @@ impl Database<'_> {
     /// The standby that is best for confirming commits.
     #[must_use]
     pub fn best_standby(&self) -> Option<NodeId> {
-        self.nodes().filter(|node| self.is_fit(*node)).min_by_key(|node| self.drawbacks(*node))
+        let fit = || self.nodes().filter(|node| self.is_fit(*node));
+        // Commits must survive the loss of the primary's zone. So a standby in that zone doesn't win by having fewer
+        // reservations than the best standby elsewhere, unless the service couldn't start there.
+        let elsewhere = fit().filter(|node| !self.shares_zone(*node) && !self.is_impaired(*node));
+        let tolerated = elsewhere.map(|node| self.reservations(node)).filter(|found| !found.would_fail).min();
+        fit().min_by_key(|node| {
+            let drawbacks = self.drawbacks(*node);
+            Drawbacks { reservations: drawbacks.reservations.max(tolerated.unwrap_or_default()), ..drawbacks }
+        })
     }
 
     /// The standby that is best for a planned switch.
@@ -67,17 +79,28 @@ impl Database<'_> {
     }
 
     fn drawbacks(&self, node: NodeId) -> Drawbacks {
-        let zone = |node: NodeId| self.ledger.nodes.get(&node).map(|node| &node.profile.zone);
         let standby = self.seen_by_primary(node);
         Drawbacks {
             is_not_switched_to: self.roles.switch.is_none_or(|switch| switch.to != node),
             is_to_end: self.is_to_end(node),
             is_impaired: self.is_impaired(node),
+            reservations: self.reservations(node),
             delays_commits: standby.receive_lag_ms.is_some_and(|lag_ms| lag_ms > 0),
             needs_change: self.roles.confirming.node() != Some(node),
-            shares_zone: self.primary().is_some_and(|primary| zone(primary.node) == zone(node)),
+            shares_zone: self.shares_zone(node),
             lag_ms: standby.lag_ms,
         }
+    }
+
+    fn shares_zone(&self, node: NodeId) -> bool {
+        let zone = |node: NodeId| self.ledger.nodes.get(&node).map(|node| &node.profile.zone);
+        self.primary().is_some_and(|primary| zone(primary.node) == zone(node))
+    }
+
+    /// What speaks against running the database, or the volume's service, on this node.
+    #[must_use]
+    pub fn reservations(&self, node: NodeId) -> Reservations {
+        Reservations::of(self.ledger, service_of_volume(self.name()).unwrap_or(self.name()), node)
     }
 
     fn seen_by_primary(&self, node: NodeId) -> Standby {

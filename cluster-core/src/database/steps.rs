@@ -129,8 +129,16 @@ impl Database<'_> {
         let wanted = self.roles.switch.map(|switch| switch.to).or(resuming);
         let is_wanted =
             |(held, loss): &&(Held<'_>, Loss)| Some(held.server.node) == wanted && *loss == Loss::Nothing;
-        let (held, loss) =
-            successors.iter().find(is_wanted).or(successors.first()).filter(|_| self.has_no_writer())?;
+        // Reservations about a host decide only between copies that have the same data.
+        let data = |(held, loss): &(Held<'_>, Loss)| (*loss, held.progress(), held.may_have_more);
+        let first = successors.first()?;
+        let is_alternative = |other: &&(Held<'_>, Loss)| {
+            let node = other.0.server.node;
+            data(other) == data(first) && self.ledger.is_back(node) && !self.is_impaired(node)
+        };
+        let equals = [first].into_iter().chain(successors.iter().filter(is_alternative));
+        let best = equals.min_by_key(|(held, _)| self.reservations(held.server.node));
+        let (held, loss) = successors.iter().find(is_wanted).or(best).filter(|_| self.has_no_writer())?;
         let (node, instance) = (held.server.node, held.server.placement.instance);
         if !self.ledger.is_back(node) {
             return None;

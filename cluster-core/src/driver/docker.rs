@@ -108,6 +108,10 @@ impl Interface for DockerSpec {
         self.network.as_deref() != Some("host")
     }
 
+    fn container(&self) -> Option<&DockerSpec> {
+        Some(self)
+    }
+
     fn bind_mounts(&self) -> &[String] {
         &self.volumes
     }

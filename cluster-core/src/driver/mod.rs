@@ -106,6 +106,11 @@ pub trait Interface {
         false
     }
 
+    /// The settings of a service that is a single container.
+    fn container(&self) -> Option<&docker::DockerSpec> {
+        None
+    }
+
     /// Each is the text of a `BindMount`.
     fn bind_mounts(&self) -> &[String] {
         &[]

@@ -9,6 +9,7 @@ use crate::{
         obstacles::obstacle,
         placement::{Reason, describe},
         relations::partner,
+        reservations::start_problem,
     },
     text::{
         Text,
@@ -44,7 +45,7 @@ pub(super) struct Exclusion<'w> {
 #[derive(Clone, Copy, Debug)]
 enum Cause {
     Placement(Reason),
-    /// Placement ignores what all hosts lack, but the start would fail.
+    /// Placement excludes no host for what all hosts lack, or for a prediction. But the start would fail.
     Obstacle,
     NoCopy,
     CopyBehind,
@@ -171,7 +172,7 @@ impl Survey<'_> {
         let Some(node) = self.ledger.nodes.get(&id) else { return placement::GONE.text() };
         let text = match cause {
             Cause::Placement(reason) => describe(self.ledger, workload, &self.loads, id, node, reason),
-            Cause::Obstacle => obstacle(workload, node).map(|found| found.text.clone()).unwrap_or_default(),
+            Cause::Obstacle => reported_problem(workload, node).cloned().unwrap_or_default(),
             Cause::NoCopy => protection::NO_COPY.text(),
             Cause::CopyBehind => protection::COPY_BEHIND.text(),
             Cause::CopyImpaired => protection::COPY_IMPAIRED.text(),
@@ -215,7 +216,7 @@ impl Survey<'_> {
         let unfit = self.loads.why_unfit_alone(self.ledger, workload, id, node);
         let unfit =
             unfit.or_else(|| self.loads.is_path_taken(workload, index, id).then_some(Reason::PathTaken));
-        unfit.map(Cause::Placement).or_else(|| obstacle(workload, node).map(|_| Cause::Obstacle))
+        unfit.map(Cause::Placement).or_else(|| reported_problem(workload, node).map(|_| Cause::Obstacle))
     }
 
     fn why_unavailable(&self, id: NodeId, node: &Node, has_copy: bool) -> Option<Reason> {
@@ -233,6 +234,10 @@ impl Survey<'_> {
             (node.scheduling == Scheduling::Quarantined && !has_copy).then_some(Reason::Quarantined)
         }
     }
+}
+
+fn reported_problem<'n>(workload: &Workload, node: &'n Node) -> Option<&'n Text> {
+    obstacle(workload, node).map(|found| &found.text).or_else(|| start_problem(node, &workload.spec.name))
 }
 
 fn problem_of_copy(copies: &Database<'_>, id: NodeId) -> Option<Cause> {

@@ -5,7 +5,7 @@ use crate::{
     ledger::{Concern, Ledger, NodeState},
     text::{
         Text,
-        catalogue::{general, protection},
+        catalogue::{general, protection, standbys},
     },
 };
 use std::collections::BTreeMap;
@@ -84,7 +84,10 @@ pub fn notes(ledger: &Ledger, is_wanted: impl Fn(&str, &Text) -> bool) -> BTreeM
     let mut notes = BTreeMap::new();
     for (workload, mut all) in observed {
         all.sort_by_key(|(concern, ..)| *concern);
-        let grouped = by_hosts(all.into_iter().map(|(_, host, text)| (host.clone(), text.clone())));
+        let grouped = by_hosts(all.into_iter().map(|(concern, host, text)| {
+            let is_problem = concern == Concern::StartProblem;
+            (host.clone(), if is_problem { standbys::START_WOULD_FAIL.with(&[text]) } else { text.clone() })
+        }));
         notes.insert(
             workload,
             grouped.map(|(hosts, text)| protection::OBSERVED.with(&[&workload, &hosts, &text])).collect(),

@@ -152,3 +152,12 @@ fn a_lasting_risk_has_one_alert_until_it_is_repaired() {
     play.run(7_000);
     assert_eq!(alerts(&play), [false]);
 }
+
+#[test]
+fn a_standby_with_a_start_problem_is_no_successor() {
+    let mut play = running(vec![singleton("app")]);
+    let standbys = others(&play);
+    play.commit(crate::recovery::reservations::report(standbys[0], "app", Concern::StartProblem));
+    assert_eq!(assess(&play, "app").successors, [standbys[1]]);
+    assert_forecast_holds(play);
+}

@@ -29,6 +29,7 @@ mod promises;
 mod quarantine;
 pub mod rejoin;
 pub mod relations;
+pub mod reservations;
 mod runs;
 pub mod slot_needs;
 #[cfg(test)]

@@ -2,9 +2,10 @@
 //!
 //! Nodes that may not run the slot are filtered out, and the others are ranked. Nodes that the leader doesn't hear come
 //! last. An operator's order to move the slot comes next, then the nodes where it failed, the latest last, and the node
-//! that has its data. Replicas of one workload spread over nodes, then over zones, or the other way round. Then the
-//! least loaded node wins. Ties are broken by a hash seeded with the cluster's id, so that clusters differ, but all
-//! nodes of one cluster agree.
+//! that has its data. A node that expects the start to fail comes after the others. Replicas of one workload spread over
+//! nodes, then over zones, or the other way round. Then a node that wouldn't downgrade the service wins, and then the
+//! least loaded one. Ties are broken by a hash seeded with the cluster's id, so that clusters differ, but all nodes of
+//! one cluster agree.
 //!
 //! Whether the slot should run, and whether it may yet, is decided in `slot_needs`; how many moves are too many, in
 //! `circuit_breaker`.
@@ -15,6 +16,7 @@ use super::{
     node_loads::NodeLoads,
     obstacles::{Hindrance, hindrance},
     relations::would_be_stranded,
+    reservations::Reservations,
     unit_nodes::UnitNodes,
 };
 use crate::{
@@ -190,8 +192,23 @@ impl ToText for WhyNot {
     }
 }
 
-/// The lowest score is the best.
-type Score = ([bool; 4], usize, bool, [u32; 3], u64, NodeId);
+/// What speaks against a node, the most important first. The lowest score is the best.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Score {
+    is_silent: bool,
+    is_off_target: bool,
+    is_unprepared: bool,
+    strands_follower: bool,
+    rank_of_failure: usize,
+    is_away: bool,
+    would_fail: bool,
+    /// The workload's instances on the node and in its zone, in the order of `placement.spread`.
+    spread: [u32; 2],
+    reservations: Reservations,
+    load: u32,
+    tie: u64,
+    node: NodeId,
+}
 
 /// Chooses the node for one slot, given the placements that `loads` already holds. Doesn't check whether the slot
 /// should run.
@@ -243,23 +260,30 @@ pub fn choose(
             *why.0.entry(reason).or_default() += 1;
             continue;
         }
-        let preferences = [
-            view.live.silent.contains(id),
-            slot.is_some_and(|slot| is_off_target(slot, *id)),
-            slot.and_then(|slot| slot.preparation.as_ref()).is_some_and(|order| is_unprepared(order, *id)),
-            loads
-                .followers_of(workload)
-                .any(|name| would_be_stranded(ledger, &ledger.workloads[name], *id, node)),
-        ];
-        let failed = slot.map_or(0, |slot| rank_of_failure(slot, moves, *id));
         let is_away = slot.zip(found).is_some_and(|(slot, workload)| is_away_from_home(workload, slot, *id))
             || units.runs_elsewhere(*id);
         let (on_node, in_zone) =
             (loads.of_workload_on(workload, *id), loads.of_workload_in(ledger, workload, &node.profile.zone));
         let spread = if zones_first { [in_zone, on_node] } else { [on_node, in_zone] };
-        let counts = [spread[0], spread[1], loads.load(*id)];
-        let tie = tie(ledger, workload, index, *id);
-        let score = (preferences, failed, is_away, counts, tie, *id);
+        let reservations = Reservations::of(ledger, workload, *id);
+        let score = Score {
+            is_silent: view.live.silent.contains(id),
+            is_off_target: slot.is_some_and(|slot| is_off_target(slot, *id)),
+            is_unprepared: slot
+                .and_then(|slot| slot.preparation.as_ref())
+                .is_some_and(|order| is_unprepared(order, *id)),
+            strands_follower: loads
+                .followers_of(workload)
+                .any(|name| would_be_stranded(ledger, &ledger.workloads[name], *id, node)),
+            rank_of_failure: slot.map_or(0, |slot| rank_of_failure(slot, moves, *id)),
+            is_away,
+            would_fail: reservations.would_fail,
+            spread,
+            reservations,
+            load: loads.load(*id),
+            tie: tie(ledger, workload, index, *id),
+            node: *id,
+        };
         if best.is_none_or(|b| score < b) {
             best = Some(score);
         }
@@ -267,7 +291,7 @@ pub fn choose(
     if best.is_none() && is_uniform {
         loads.remember_refused(workload, &why);
     }
-    let chosen = best.map(|score| score.5).ok_or(why)?;
+    let chosen = best.map(|score| score.node).ok_or(why)?;
     if preparing.contains(&chosen) {
         Err(WhyNot(BTreeMap::from([(Reason::Preparing, 1)])))
     } else {

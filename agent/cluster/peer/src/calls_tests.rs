@@ -42,6 +42,9 @@ impl PeerHandler for Answers {
     fn enrol(&self, _: Sender, _: EnrolRequest) -> BoxFuture<'_, Result<Signed, Refused>> {
         unreachable!("no test calls this")
     }
+    fn setups(&self, _: ClusterId) -> Result<&crate::setups::Setups, Refused> {
+        unreachable!("no test calls this")
+    }
     fn secret_keys(&self, _: ClusterId, _: NodeId) -> Result<String, Refused> {
         unreachable!()
     }

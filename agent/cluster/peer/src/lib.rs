@@ -26,6 +26,7 @@ pub mod refused;
 pub mod seeds;
 pub mod sender;
 pub mod server;
+pub mod setups;
 pub mod sources;
 pub mod status;
 pub mod streams;

@@ -20,6 +20,7 @@ use crate::{
     recording::{Frame, Observation, frame_to_wire, observation_from_wire},
     refused::Refused,
     sender::Sender,
+    setups::Setups,
 };
 use cluster_core::{
     ids::{ClusterId, LeaseEpoch, LogId, NodeId},
@@ -69,6 +70,8 @@ pub trait PeerHandler: Send + Sync + 'static {
     fn enrol(&self, sender: Sender, request: EnrolRequest) -> BoxFuture<'_, Result<Signed, Refused>>;
     /// The private key of the cluster's authority and its certificate, in PEM, for the node `from`.
     fn authority_key(&self, cluster: ClusterId, from: NodeId) -> Result<String, Refused>;
+    /// The setups of the services that run here.
+    fn setups(&self, cluster: ClusterId) -> Result<&Setups, Refused>;
     /// The keys for secrets, for the member `from`.
     fn secret_keys(&self, cluster: ClusterId, from: NodeId) -> Result<String, Refused>;
     /// Refuses a request for another node, which may have had this agent's address before. `to` is 0 in requests of
@@ -501,6 +504,18 @@ impl<H: PeerHandler> pb::peer_service_server::PeerService for Peer<H> {
         self.handler.check_sender(&sender, NodeId(r.from))?;
         let authority = self.handler.authority_key(ClusterId(r.cluster_id), NodeId(r.from))?;
         Ok(Response::new(pb::GetAuthorityResponse { authority }))
+    }
+
+    async fn get_setups(
+        &self,
+        request: Request<pb::GetSetupsRequest>,
+    ) -> Result<Response<pb::GetSetupsResponse>, Status> {
+        let sender = Sender::of(&request);
+        let pb::GetSetupsRequest { cluster_id, from, to, known } = request.into_inner();
+        self.handler.check_request_recipient(NodeId(to))?;
+        self.handler.check_sender(&sender, NodeId(from))?;
+        let changed = self.handler.setups(ClusterId(cluster_id))?.changed_since(known);
+        Ok(Response::new(pb::GetSetupsResponse { changed }))
     }
 
     async fn get_secret_keys(

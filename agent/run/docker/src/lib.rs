@@ -18,6 +18,7 @@ pub mod exec;
 mod follow;
 mod health;
 mod image;
+pub mod inventory;
 mod names;
 mod output;
 pub mod project;

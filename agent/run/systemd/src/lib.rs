@@ -7,6 +7,7 @@
 
 mod client;
 mod control_group;
+mod definition;
 mod disable;
 mod drop_in;
 mod follow;
@@ -29,6 +30,7 @@ mod unit_name;
 
 pub use client::{run, runs_unpermitted, stop_unpermitted, waits_for};
 pub use control_group::cgroup;
+pub use definition::{Definition, definition, unit_paths};
 pub use disable::{Disabled, disable, disabled, enable_again};
 pub use drop_in::{release, take_over, taken_over};
 pub use manager::{SystemdError, available};

@@ -276,6 +276,13 @@ impl Manager {
         self.call(unit.as_str(), PROPERTIES, "GetAll", &(UNIT,)).await.map(Properties)
     }
 
+    pub(crate) async fn service_properties(
+        &self,
+        unit: &OwnedObjectPath,
+    ) -> Result<Properties, SystemdError> {
+        self.call(unit.as_str(), PROPERTIES, "GetAll", &(SERVICE,)).await.map(Properties)
+    }
+
     /// The commands of `setting`, such as `ExecCondition`, in their order.
     pub(crate) async fn commands(
         &self,
@@ -293,7 +300,7 @@ impl Manager {
     pub(crate) async fn check_conditions(&self, unit: &OwnedObjectPath) -> Result<(), SystemdError> {
         match self.commands(unit, "ExecCondition").await {
             Err(refusal @ SystemdError::Refused { .. }) => {
-                let all = Properties(self.call(unit.as_str(), PROPERTIES, "GetAll", &(SERVICE,)).await?);
+                let all = self.service_properties(unit).await?;
                 Err(all.missing_condition().unwrap_or(refusal))
             }
             other => other.map(drop),
@@ -371,7 +378,7 @@ pub async fn available(unit: Option<&str>) -> Result<(), SystemdError> {
 }
 
 /// Why a unit in this `LoadState` can't run.
-fn refusal(unit: &str, load_state: &str) -> Option<Text> {
+pub(crate) fn refusal(unit: &str, load_state: &str) -> Option<Text> {
     match load_state {
         "loaded" => None,
         "not-found" => Some(starts::UNIT_MISSING.with(&[&unit])),

@@ -180,6 +180,7 @@ const METHODS: &[(&str, &[(&str, Needs)])] = &[
             ("Poll", Needs::Node),
             ("Recording", Needs::Node),
             ("ShareConnections", Needs::Node),
+            ("GetSetups", Needs::Node),
             ("Observe", Needs::Node),
             ("Leave", Needs::OwnHost),
             ("Probe", Needs::Node),

@@ -28,7 +28,7 @@ mod secret_files;
 mod secrets;
 mod seeds;
 pub mod start_problems;
-mod thread;
+pub mod thread;
 mod volumes;
 mod weaknesses;
 mod workload_addresses;

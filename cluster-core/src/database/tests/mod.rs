@@ -3,6 +3,7 @@
 mod alerts;
 mod archives;
 mod copies;
+mod reservations;
 mod stalls;
 mod upgrades;
 

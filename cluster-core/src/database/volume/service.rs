@@ -122,7 +122,11 @@ impl Volume<'_> {
         let targets = self.switch_targets().filter(|node| chosen.is_none_or(|chosen| chosen == *node));
         targets.min_by_key(|node| {
             let last_failure = slot.gave_up_on.iter().position(|failed| failed == node);
-            (last_failure, self.copies.roles.confirming.node() != Some(*node))
+            (
+                last_failure,
+                self.copies.reservations(*node),
+                self.copies.roles.confirming.node() != Some(*node),
+            )
         })
     }
 

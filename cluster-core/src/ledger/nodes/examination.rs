@@ -21,7 +21,7 @@ pub struct Examination {
     pub observations: BTreeMap<String, Vec<HostObservation>>,
 }
 
-/// Something that a host has noticed about a workload, and that doesn't prevent its start.
+/// Something that a host has noticed about a workload, and that doesn't exclude the host from placements.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostObservation {
     pub concern: Concern,
@@ -33,6 +33,9 @@ pub struct HostObservation {
 pub enum Concern {
     /// The service writes data here that wouldn't move with it.
     UnreplicatedWrites,
+    /// A start would probably fail here, so this host is no successor. Unlike an `Obstacle`, this doesn't keep the leader
+    /// from trying when no better host is left.
+    StartProblem,
     /// This host has an older package of the service than the host that runs it.
     Downgrade,
     /// A package, the unit or a configuration file differs from that of the host that runs the service.

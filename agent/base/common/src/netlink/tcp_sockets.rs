@@ -1,9 +1,9 @@
-//! Asks the kernel about TCP sockets; see sock_diag(7).
+//! Asks the kernel about TCP sockets, and about UDP listeners; see sock_diag(7).
 
 use netlink_packet_core::{Emitable as _, NLM_F_DUMP, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
 use netlink_packet_sock_diag::{
     SockDiagMessage,
-    constants::{AF_INET, AF_INET6, IPPROTO_TCP},
+    constants::{AF_INET, AF_INET6, IPPROTO_TCP, IPPROTO_UDP},
     inet::{ExtensionFlags, InetRequest, InetResponse, SocketId, StateFlags, nlas::Nla},
 };
 use rustix::net::{self, AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
@@ -36,6 +36,33 @@ pub fn established() -> io::Result<BTreeMap<u64, Connection>> {
         let request =
             InetRequest { extensions: ExtensionFlags::INFO, states: StateFlags::ESTABLISHED, ..request(any) };
         ask(request, NLM_F_DUMP, |socket| found.extend(connection(socket)))?;
+    }
+    Ok(found)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Listener {
+    pub address: SocketAddr,
+    pub inode: u32,
+}
+
+pub fn listeners() -> io::Result<Vec<Listener>> {
+    listeners_of(IPPROTO_TCP, &StateFlags::LISTEN)
+}
+
+/// The UDP sockets that are bound and not connected.
+pub fn udp_listeners() -> io::Result<Vec<Listener>> {
+    listeners_of(IPPROTO_UDP, &StateFlags::CLOSE)
+}
+
+fn listeners_of(protocol: u8, states: &StateFlags) -> io::Result<Vec<Listener>> {
+    let mut found = Vec::new();
+    for any in [SocketId::new_v4(), SocketId::new_v6()] {
+        ask(InetRequest { protocol, states: states.clone(), ..request(any) }, NLM_F_DUMP, |socket| {
+            let id = &socket.header.socket_id;
+            let address = SocketAddr::new(id.source_address.to_canonical(), id.source_port);
+            found.push(Listener { address, inode: socket.header.inode });
+        })?;
     }
     Ok(found)
 }

@@ -56,19 +56,24 @@ fn switch_to(user: &User) -> Result<()> {
     Ok(())
 }
 
+/// Where distributions with several major versions have the programs of this one.
+#[must_use]
+pub fn versioned_directories(version: u32) -> [PathBuf; 3] {
+    [
+        format!("/usr/lib/postgresql/{version}/bin").into(),
+        format!("/usr/pgsql-{version}/bin").into(),
+        format!("/usr/lib/postgresql{version}/bin").into(),
+    ]
+}
+
 /// The directory with the programs of this major version.
 pub fn programs(version: u32) -> Result<PathBuf> {
-    let known = [
-        format!("/usr/lib/postgresql/{version}/bin"),
-        format!("/usr/pgsql-{version}/bin"),
-        format!("/usr/lib/postgresql{version}/bin"),
-    ];
     // Distributions with one version have it among all other programs.
     let is_only_one = |dir: &PathBuf| {
         let answer = program::version::ask(&dir.join("postgres"), "--version");
         answer.is_ok_and(|text| text.contains(&format!("(PostgreSQL) {version}.")))
     };
-    let found = known.into_iter().map(PathBuf::from).find(|dir| dir.join("postgres").exists());
+    let found = versioned_directories(version).into_iter().find(|dir| dir.join("postgres").exists());
     let found =
         found.or_else(|| ["/usr/bin", "/usr/local/bin"].into_iter().map(PathBuf::from).find(is_only_one));
     found.ok_or(Error::NotInstalled(version))

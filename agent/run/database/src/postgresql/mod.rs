@@ -35,7 +35,7 @@ mod work;
 
 pub use adoption::{Findings, examine};
 pub use distribution::update_listing;
-pub use host::lacks;
+pub use host::{lacks, versioned_directories};
 pub use pgbackrest::location::{VARIABLES as ARCHIVE_VARIABLES, directory as archive_directory};
 
 use crate::{

@@ -1,0 +1,59 @@
+//! Asks the engine for its networks and images, for a standby's checks. Changes nothing.
+
+use crate::{
+    container::WORKLOAD_LABEL,
+    engine::{connect, find_socket},
+    error::Error,
+    project::images,
+};
+use bollard::Docker;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Network {
+    pub id: String,
+    pub name: String,
+    /// In CIDR notation.
+    pub subnets: Vec<String>,
+    /// The workload for which Holdfast has created it.
+    pub workload: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ImageState {
+    Missing,
+    /// It was built or loaded here, and no registry is known to have it.
+    Local,
+    Pulled,
+}
+
+pub struct Inventory(Docker);
+
+impl Inventory {
+    pub async fn open() -> Result<Self, Error> {
+        connect(&find_socket()).await.map(Self).map_err(Error::Engine)
+    }
+
+    pub async fn networks(&self) -> Result<Vec<Network>, Error> {
+        let mut networks = Vec::new();
+        for network in self.0.list_networks(None).await? {
+            let pools = network.ipam.and_then(|ipam| ipam.config).unwrap_or_default();
+            networks.push(Network {
+                id: network.id.unwrap_or_default(),
+                name: network.name.unwrap_or_default(),
+                subnets: pools.into_iter().filter_map(|pool| pool.subnet).collect(),
+                workload: network.labels.unwrap_or_default().remove(WORKLOAD_LABEL),
+            });
+        }
+        // The engine's order changes between requests.
+        networks.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(networks)
+    }
+
+    pub async fn image(&self, name: &str) -> Result<ImageState, Error> {
+        Ok(match images::inspect(&self.0, name).await? {
+            None => ImageState::Missing,
+            Some(image) if image.repo_digests.as_ref().is_none_or(Vec::is_empty) => ImageState::Local,
+            Some(_) => ImageState::Pulled,
+        })
+    }
+}

@@ -1,0 +1,190 @@
+//! What containers need of a standby: free subnets, devices, a network and an image.
+//!
+//! The images and external networks of Compose projects are part of the host's examination, which also pulls the images.
+
+use cluster_core::{
+    ledger::{DockerSpec, FileSource, Pull, WorkloadSpec},
+    text::{Text, catalogue::standbys},
+};
+use holdfast_compose::project::{Installation, Project};
+use holdfast_docker::inventory::{ImageState, Inventory, Network};
+use holdfast_secrets::Values;
+use std::{net::IpAddr, path::PathBuf, time::Duration};
+use tokio::time::timeout;
+
+const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
+/// Values of `docker.network` that name no network.
+const NETWORK_MODES: [&str; 7] = ["bridge", "default", "host", "none", "pasta", "private", "slirp4netns"];
+
+/// The engine doesn't answer. It may just be restarting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NoAnswer;
+
+/// What a Compose project needs.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct ProjectNeeds {
+    pub subnets: Vec<String>,
+    pub devices: Vec<PathBuf>,
+}
+
+impl ProjectNeeds {
+    /// `None` for another kind of workload, and until this host has decrypted the project.
+    pub fn read(spec: &WorkloadSpec, secrets: &Values) -> Option<Self> {
+        let file = spec.files.get(Installation::of(&spec.name).project().to_str()?)?;
+        let FileSource::Secret(name) = &file.source else { return None };
+        Some(Self::of(&Project::decode(secrets.get(name).ok()?).ok()?))
+    }
+
+    fn of(project: &Project) -> Self {
+        let created =
+            project.networks.values().filter(|network| network.get("external").is_none_or(|is| is != true));
+        let pools = created.filter_map(|network| network.get("ipam")?["config"].as_array()).flatten();
+        let started = project.services.values().filter(|service| service.replicas > 0);
+        // Older versions of Compose write a device as "SOURCE:TARGET".
+        let devices = started
+            .flat_map(|service| service.list("devices"))
+            .filter_map(|device| device["source"].as_str().or_else(|| device.as_str()?.split(':').next()));
+        Self {
+            subnets: pools.filter_map(|pool| pool["subnet"].as_str()).map(str::to_owned).collect(),
+            devices: devices.filter(|source| source.starts_with('/')).map(PathBuf::from).collect(),
+        }
+    }
+}
+
+/// The engine during one round. It is contacted only if a workload needs an answer.
+#[derive(Default)]
+pub struct Engine {
+    connection: Option<Result<Inventory, NoAnswer>>,
+    networks: Option<Vec<Network>>,
+}
+
+async fn answer<T, E>(request: impl Future<Output = Result<T, E>>) -> Result<T, NoAnswer> {
+    timeout(ANSWERED_WITHIN, request).await.ok().and_then(Result::ok).ok_or(NoAnswer)
+}
+
+impl Engine {
+    async fn inventory(&mut self) -> Result<&Inventory, NoAnswer> {
+        if self.connection.is_none() {
+            self.connection = Some(answer(Inventory::open()).await);
+        }
+        self.connection.iter().flatten().next().ok_or(NoAnswer)
+    }
+
+    async fn networks(&mut self) -> Result<&[Network], NoAnswer> {
+        if self.networks.is_none() {
+            self.networks = Some(answer(self.inventory().await?.networks()).await?);
+        }
+        self.networks.as_deref().ok_or(NoAnswer)
+    }
+
+    async fn image(&mut self, name: &str) -> Result<ImageState, NoAnswer> {
+        answer(self.inventory().await?.image(name)).await
+    }
+
+    /// Whether the workload is a single container whose image didn't come from a registry.
+    pub async fn has_local_image(&mut self, spec: &WorkloadSpec) -> Result<bool, NoAnswer> {
+        let Some(container) = spec.driver.container() else { return Ok(false) };
+        Ok(self.image(&container.image).await? == ImageState::Local)
+    }
+
+    /// `is_image_local`: the result of `has_local_image` on the running host.
+    pub async fn problem_of_container(
+        &mut self,
+        container: &DockerSpec,
+        is_image_local: bool,
+    ) -> Result<Option<Text>, NoAnswer> {
+        let cannot_pull = is_image_local || container.pull == Pull::Never;
+        if cannot_pull && self.image(&container.image).await? == ImageState::Missing {
+            return Ok(Some(standbys::IMAGE_MISSING.with(&[&container.image])));
+        }
+        let name = container.network.as_deref().unwrap_or("default");
+        if NETWORK_MODES.contains(&name) || name.contains(':') {
+            return Ok(None);
+        }
+        let exists =
+            self.networks().await?.iter().any(|network| network.name == name || network.id.starts_with(name));
+        Ok((!exists).then(|| standbys::NETWORK_MISSING.with(&[&name])))
+    }
+
+    pub async fn problem_of_project(
+        &mut self,
+        workload: &str,
+        needs: &ProjectNeeds,
+    ) -> Result<Option<Text>, NoAnswer> {
+        if needs.subnets.is_empty() {
+            return Ok(None);
+        }
+        Ok(taken_subnet(workload, &needs.subnets, self.networks().await?))
+    }
+}
+
+/// A start removes the networks that an earlier instance of the workload has left.
+fn taken_subnet(workload: &str, subnets: &[String], networks: &[Network]) -> Option<Text> {
+    for network in networks.iter().filter(|network| network.workload.as_deref() != Some(workload)) {
+        for taken in &network.subnets {
+            if let Some(subnet) = subnets.iter().find(|subnet| overlap(subnet, taken) == Some(true)) {
+                return Some(standbys::SUBNET_TAKEN.with(&[subnet, &network.name, taken]));
+            }
+        }
+    }
+    None
+}
+
+/// `None` if one of them isn't in CIDR notation.
+fn overlap(one: &str, other: &str) -> Option<bool> {
+    let parse = |subnet: &str| {
+        let (ip, bits) = subnet.split_once('/')?;
+        ip.parse::<IpAddr>().ok().zip(bits.parse::<u32>().ok())
+    };
+    let (one, bits) = parse(one)?;
+    let (other, other_bits) = parse(other)?;
+    let common_bits = match (one, other) {
+        (IpAddr::V4(one), IpAddr::V4(other)) => (one.to_bits() ^ other.to_bits()).leading_zeros(),
+        (IpAddr::V6(one), IpAddr::V6(other)) => (one.to_bits() ^ other.to_bits()).leading_zeros(),
+        _ => return Some(false),
+    };
+    Some(common_bits >= bits.min(other_bits))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_compose::project::Service;
+    use serde_json::{from_value, json};
+
+    #[test]
+    fn a_subnet_is_taken_only_by_an_overlapping_network_of_others() {
+        for (subnet, owner, is_taken) in [
+            ("172.18.1.0/24", None, true),
+            ("172.16.0.0/12", Some("shop"), true),
+            ("fd00:1::/48", None, true),
+            ("172.18.1.0/24", Some("mail"), false),
+            ("172.19.0.0/24", None, false),
+            ("fd00:2::/64", None, false),
+        ] {
+            let subnets = vec!["172.18.0.0/16".to_owned(), "fd00:1::/64".to_owned()];
+            let network = Network { subnets, workload: owner.map(str::to_owned), ..Network::default() };
+            assert_eq!(
+                taken_subnet("mail", &[subnet.to_owned()], &[network]).is_some(),
+                is_taken,
+                "{subnet}"
+            );
+        }
+    }
+
+    #[test]
+    fn subnets_and_both_forms_of_devices_are_read() {
+        let devices =
+            json!({ "devices": ["/dev/a:/dev/x:rw", { "source": "/dev/b" }, "vendor.example/gpu=all"] });
+        let service = Service { definition: from_value(devices).unwrap(), replicas: 1, ..Service::default() };
+        let networks =
+            json!({ "default": { "ipam": { "config": [{ "subnet": "10.1.0.0/24" }] } }, "plain": {} });
+        let needs = ProjectNeeds::of(&Project {
+            services: [("app".to_owned(), service)].into(),
+            networks: from_value(networks).unwrap(),
+            ..Project::default()
+        });
+        assert_eq!(needs.subnets, ["10.1.0.0/24"]);
+        assert_eq!(needs.devices, ["/dev/a", "/dev/b"].map(PathBuf::from));
+    }
+}
