@@ -2,7 +2,7 @@
 
 use super::{Protection, Protections, Reporting, State};
 use crate::{
-    ledger::{Concern, Ledger, NodeState},
+    ledger::{Concern, HostObservation, Ledger, NodeState},
     text::{
         Text,
         catalogue::{general, protection, standbys},
@@ -68,13 +68,19 @@ pub fn gaps<'a>(workloads: impl IntoIterator<Item = (&'a str, &'a Protection)>) 
     gaps.into_values().collect()
 }
 
-/// What the living hosts have observed, by workload. The most serious notes come first.
+/// What the living hosts have observed about these workloads, unless it is a reason already. The most serious notes come first.
 #[must_use]
-pub fn notes(ledger: &Ledger, is_wanted: impl Fn(&str, &Text) -> bool) -> BTreeMap<&str, Vec<Text>> {
+pub fn notes<'l>(ledger: &'l Ledger, workloads: &Protections) -> BTreeMap<&'l str, Vec<Text>> {
     let mut observed: BTreeMap<&str, Vec<(Concern, &String, &Text)>> = BTreeMap::new();
     for node in ledger.nodes.values().filter(|node| node.state == NodeState::Alive) {
         for (workload, all) in node.examination.iter().flat_map(|found| &found.observations) {
-            let wanted = all.iter().filter(|one| is_wanted(workload, &one.text));
+            let Some(found) = workloads.get(workload) else { continue };
+            let names_hosts = found.needs_attention()
+                && found.reasons.iter().any(|reason| reason.has(protection::NO_SUCCESSOR));
+            let is_reason = |one: &HostObservation| {
+                found.reasons.contains(&one.text) || (names_hosts && one.concern == Concern::StartProblem)
+            };
+            let wanted = all.iter().filter(|one| !is_reason(one));
             observed
                 .entry(workload)
                 .or_default()

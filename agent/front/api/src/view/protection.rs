@@ -26,11 +26,6 @@ pub fn survey<'l>(ledger: &'l Ledger, live: &ClusterSnapshot) -> Survey<'l> {
     Survey::new(ledger, unwell.map(|(id, _)| *id).collect()).with_voters(voters)
 }
 
-/// The notes of hosts about these workloads, without those that are a reason already.
-fn further_notes<'l>(ledger: &'l Ledger, all: &Protections) -> BTreeMap<&'l str, Vec<Text>> {
-    notes(ledger, |workload, text| all.get(workload).is_some_and(|found| !found.reasons.contains(text)))
-}
-
 fn sentence(text: &Text) -> Text {
     general::FULL_STOP.with(&[text])
 }
@@ -44,7 +39,7 @@ impl<'a> ApiView<'a> {
     /// Sets `protection` in each message. This reads all workloads of the ledger, so call it once for a list.
     pub fn add_protection(&self, workloads: &mut [v1::Workload]) -> Protections {
         let all = self.assess(workloads.iter().map(|shown| &shown.name));
-        let mut notes = further_notes(self.ledger, &all);
+        let mut notes = notes(self.ledger, &all);
         for shown in workloads {
             let notes = notes.remove(shown.name.as_str()).unwrap_or_default();
             shown.protection = all.get(&shown.name).map(|found| self.protection_message(found, &notes));
@@ -74,7 +69,7 @@ impl<'a> ApiView<'a> {
         let all = self.assess(names);
         let risks = all.iter().filter(|(_, found)| found.needs_attention());
         let risks = gaps(risks.map(|(name, found)| (name.as_str(), found)));
-        let notes = further_notes(self.ledger, &all).into_values().flatten();
+        let notes = notes(self.ledger, &all).into_values().flatten();
         risks.iter().map(Gap::describe).chain(notes).map(|text| sentence(&text)).collect()
     }
 
@@ -96,6 +91,6 @@ impl<'a> ApiView<'a> {
             let health = if gap.state == State::AtRisk { v1::Health::Degraded } else { v1::Health::Healthy };
             verdict.add(health, sentence(&gap.describe()));
         }
-        verdict.reasons.extend(further_notes(self.ledger, all).values().flatten().map(sentence));
+        verdict.reasons.extend(notes(self.ledger, all).values().flatten().map(sentence));
     }
 }

@@ -14,6 +14,7 @@ use cluster_core::{
         placement::{is_candidate, needs},
         places::fulfils,
         relations::why_misplaced,
+        reservations::start_problem,
     },
     text::{
         Text,
@@ -101,7 +102,7 @@ impl ApiView<'_> {
             .filter(|(_, workload)| workload.desired() > 0 && is_concerned(workload));
         for (name, workload) in concerned.take(WORKLOADS_EXAMINED) {
             let mut by_cause: BTreeMap<String, (Text, Vec<&String>)> = BTreeMap::new();
-            for (id, node) in &hosts {
+            for (id, node) in hosts.iter().filter(|(_, node)| start_problem(node, name).is_none()) {
                 if let Some(why) = self
                     .what_it_lacks(workload, **id, node)
                     .filter(|_| fulfils(&workload.spec.placement.require, node))
