@@ -90,6 +90,8 @@ pub const FILES_BYTES: usize = 512 << 10;
 
 /// The workloads that `after` or `placement.apart` names. More are refused.
 pub const RELATIONS_MAX: usize = 32;
+/// The entries of `data.ignore`.
+pub const IGNORED_PATHS_MAX: usize = 64;
 
 /// The workloads that one host reports as unable to start. Further ones are tried there.
 pub const OBSTACLES_MAX: usize = 256;

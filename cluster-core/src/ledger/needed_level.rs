@@ -234,12 +234,16 @@ impl SavedContent {
             workload.directory.is_some() || workload.rotation.is_some() || !workload.file_access.is_empty()
         }) || self.secrets.values().any(|secret| !secret.earlier.is_empty())
             || self.failures.values().any(|failure| failure.method == Method::Deadline)
+            || self.specs().any(|spec| spec.needed_level() == 5)
+    }
+
+    fn specs(&self) -> impl Iterator<Item = &WorkloadSpec> {
+        let earlier = self.earlier.iter().filter_map(|(_, version)| version.spec.as_deref());
+        self.workloads.values().map(|workload| &workload.spec).chain(earlier)
     }
 
     fn needs_level_4(&self) -> bool {
-        let earlier = self.earlier.iter().filter_map(|(_, version)| version.spec.as_deref());
-        let mut specs = self.workloads.values().map(|workload| &workload.spec).chain(earlier);
-        specs.any(|spec| spec.needed_level() == 4)
+        self.specs().any(|spec| spec.needed_level() == 4)
             || self.alerting.as_ref().is_some_and(|alerting| alerting.needed_level() == 4)
             || !self.secrets.is_empty()
     }
@@ -248,7 +252,9 @@ impl SavedContent {
 impl WorkloadSpec {
     #[must_use]
     pub fn needed_level(&self) -> u16 {
-        let of_settings = if !self.is_of_level_3() {
+        let of_settings = if !self.ignored_paths.is_empty() {
+            5
+        } else if !self.is_of_level_3() {
             self.driver.level().max(4)
         } else if !self.is_of_level_2() {
             3

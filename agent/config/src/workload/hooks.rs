@@ -6,7 +6,10 @@ use crate::{
     document::{FileError, Section},
     mistakes::Mistakes,
 };
-use cluster_core::ledger::{BackupSpec, DataSpec, Hook, Hooks, KeepLonger, Secret, SecretRef, VolumeSpec};
+use cluster_core::{
+    ledger::{BackupSpec, DataSpec, Hook, Hooks, KeepLonger, Secret, SecretRef, VolumeSpec, WorkloadSpec},
+    limits::IGNORED_PATHS_MAX,
+};
 use holdfast_common::store::is_store;
 
 const DEFAULT_TIMEOUT_MS: u64 = 30_000;
@@ -15,8 +18,8 @@ const LONGEST_MS: u64 = 86_400_000;
 const DEFAULT_KEPT: u32 = 12;
 const MOST_KEPT: u32 = 10_000;
 
-const DATA_KEYS: [&str; 9] =
-    ["path", "backup", "may_lose", "copies", "size", "sync", "strict", "from", "port"];
+const DATA_KEYS: [&str; 10] =
+    ["path", "backup", "may_lose", "copies", "size", "sync", "strict", "from", "port", "ignore"];
 const BACKUP_KEYS: [&str; 6] = ["every", "keep", "to", "password", "before", "after"];
 
 pub(crate) fn hooks(workload: &Section<'_>, mistakes: &mut Mistakes) -> Hooks {
@@ -55,6 +58,21 @@ pub(crate) fn data(
     let backup = mistakes.table(&section, "backup", &BACKUP_KEYS).map(|table| backup(&table, mistakes));
     let may_lose_ms = mistakes.or_default(time(&section, "may_lose", 0..=366 * LONGEST_MS));
     (backup.map(|backup| DataSpec { path: path.unwrap_or_default(), may_lose_ms, backup }), volume)
+}
+
+pub(crate) fn ignored_paths(workload: &Section<'_>) -> Result<Vec<String>, FileError> {
+    // `data` reports a section that is no table.
+    let Ok(Some(section)) = workload.section("data") else { return Ok(Vec::new()) };
+    let paths = section.texts("ignore")?.unwrap_or_default();
+    if paths.len() > IGNORED_PATHS_MAX {
+        let what = format!("it has more than {IGNORED_PATHS_MAX} paths; name their directories instead");
+        return Err(section.bad("ignore", what));
+    }
+    if let Some(path) = paths.iter().find(|path| !WorkloadSpec::can_ignore(path)) {
+        let what = format!("{path:?} must be an absolute path without `*` and `..`, like \"/var/lib/nginx\"");
+        return Err(section.bad("ignore", what));
+    }
+    Ok(paths)
 }
 
 fn path(section: &Section<'_>) -> Result<String, FileError> {

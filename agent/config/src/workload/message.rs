@@ -61,6 +61,7 @@ convert_struct! {
         alert_checks = read_checks(message, |action| action == CheckFailureAction::Alert)?,
         reload = message.reload.as_ref().map(ReloadSpec::from_wire).transpose()?.map(Box::new),
         storage = read_storage(message)?,
+        ignored_paths = message.data.as_ref().map(|data| data.ignore.clone()).unwrap_or_default(),
     }
     write {
         data = write_data(spec),
@@ -167,7 +168,11 @@ fn read_volume(message: &v1::DataSpec) -> Result<Option<VolumeSpec>, InvalidValu
 
 /// The message has the snapshots and the copies together, as files do.
 fn write_data(spec: &WorkloadSpec) -> Option<v1::DataSpec> {
-    let mut message = v1::DataSpec { path: spec.data_directory()?.to_owned(), ..v1::DataSpec::default() };
+    let mut message = v1::DataSpec {
+        path: spec.data_directory()?.to_owned(),
+        ignore: spec.ignored_paths.clone(),
+        ..v1::DataSpec::default()
+    };
     if let Some(data) = spec.storage.snapshots() {
         message.backup = data.backup.to_wire();
         message.may_lose_ms = data.may_lose_ms;

@@ -33,7 +33,7 @@ use cluster_core::{
 use driver::driver;
 use holdfast_common::limits::SPECS_PER_APPLY;
 use holdfast_proto::v1;
-use hooks::{data, hooks};
+use hooks::{data, hooks, ignored_paths};
 use message::to_wire;
 use recovery::{RecoveryContext, recovery};
 use scheduling::{placement, resources, schedule, update, workload_names};
@@ -265,6 +265,7 @@ fn workload(name: &str, section: &Section<'_>, file: &Path, mistakes: &mut Mista
         update: update(section, mistakes),
         hooks: hooks(section, mistakes),
         storage: StorageParts { data, database: None, volume: volume.map(Box::new) }.into(),
+        ignored_paths: mistakes.or_default(ignored_paths(section)),
         metrics: metrics(section, mistakes),
         deadline_ms: mistakes.or_default(deadline(kind, section)),
         addresses: addresses(section, mistakes),

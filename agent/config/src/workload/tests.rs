@@ -409,6 +409,18 @@ fn the_keys_of_a_volume_are_read_and_survive_the_message() {
 }
 
 #[test]
+fn ignored_paths_need_level_5_and_no_restart() {
+    for keys in ["copies = 3", "backup.to = '/mnt/backup'"] {
+        let plain = one(&with_data(keys));
+        let spec = one(&with_data(&format!("{keys}, ignore = ['/var/lib/nginx']")));
+        assert_eq!(spec.ignored_paths, ["/var/lib/nginx"]);
+        assert_eq!(spec.needed_level(), 5);
+        assert!(!plain.needs_new_instance(&spec) && !spec.changes_process(&plain));
+        assert_eq!(from_wire(&to_wire(&spec)), Ok(spec));
+    }
+}
+
+#[test]
 fn a_volume_with_a_backup_keeps_the_short_lease() {
     let backup = "backup = { every = '10m', to = '/mnt/backup' }";
     let spec = one(&with_data(&format!("copies = 3, {backup}")));
@@ -439,6 +451,9 @@ fn each_mistake_in_a_volume_is_reported_once() {
         (with_data("copies = 3, sync = 'never'"), "data.sync: write \"always\", or a time"),
         (with_data("copies = 3, strict = 'yes'"), "data.strict"),
         (with_data("copies = 3, port = 65536"), "data.port: "),
+        (with_data("copies = 3, ignore = ['cache']"), "must be an absolute path"),
+        (with_data("copies = 3, ignore = ['/srv/*.idx']"), "without `*`"),
+        (with_data("copies = 3, ignore = '/srv'"), "data.ignore"),
         (with_data("copies = 3, may_lose = '1m'"), "data.may_lose: a failover with copies"),
         (valid.replace("/srv/db", "/var/lib"), "data.path: this directory can't be replicated"),
         (valid.replace("/srv/db", "db"), "data.path: "),

@@ -29,6 +29,7 @@ mod secrets;
 mod seeds;
 pub mod start_problems;
 pub mod thread;
+pub mod unreplicated;
 mod volumes;
 mod weaknesses;
 mod workload_addresses;

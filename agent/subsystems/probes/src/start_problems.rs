@@ -145,6 +145,7 @@ fn problems_of(spec: &WorkloadSpec) -> Vec<Problem> {
         }
     }
     search.found.extend(crate::data_links::problems_of(spec));
+    search.found.extend(crate::unreplicated::mounted_databases::problems_of(spec));
     search.found
 }
 

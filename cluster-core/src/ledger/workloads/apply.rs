@@ -397,7 +397,7 @@ impl WorkloadSpec {
         let texts = texts.chain(exec.env.keys()).chain(exec.env.values()).chain(self.ports.keys());
         let texts =
             texts.chain(exec.secrets.keys()).chain(self.texts_of_level_2()).chain(self.texts_of_level_4());
-        let texts: usize = texts.map(|text| text.len() + AROUND_BYTES).sum();
+        let texts: usize = texts.chain(&self.ignored_paths).map(|text| text.len() + AROUND_BYTES).sum();
         let checks = self.all_checks().map(|CheckSpec { probe, .. }| {
             CHECK_BYTES
                 + probe.target().len()

@@ -63,6 +63,7 @@ impl WorkloadSpec {
             reload: _,
             after: _,
             alert_checks: _,
+            ignored_paths: _,
         } = self;
         let capabilities = driver.capabilities();
         let changes_commands = *exec != new.exec || *hooks != new.hooks;

@@ -59,6 +59,8 @@ struct Encoded<'s> {
     alert_checks: Cow<'s, [CheckSpec]>,
     #[serde(default, skip_serializing_if = "is_default")]
     port_protocols: Cow<'s, BTreeMap<String, PortProtocol>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    ignored_paths: Cow<'s, [String]>,
 }
 
 impl Serialize for WorkloadSpec {
@@ -87,6 +89,7 @@ impl Serialize for WorkloadSpec {
             after: Cow::Borrowed(&self.after),
             alert_checks: Cow::Borrowed(&self.alert_checks),
             port_protocols: Cow::Borrowed(&self.port_protocols),
+            ignored_paths: Cow::Borrowed(&self.ignored_paths),
             data: self.storage.snapshots().map(Cow::Borrowed),
             database: self.storage.servers().map(Cow::Borrowed),
             volume: self.storage.volume().map(Cow::Borrowed),
@@ -132,6 +135,7 @@ impl From<Encoded<'_>> for WorkloadSpec {
             after: encoded.after.into_owned(),
             alert_checks: encoded.alert_checks.into_owned(),
             port_protocols: encoded.port_protocols.into_owned(),
+            ignored_paths: encoded.ignored_paths.into_owned(),
             storage: storage.into(),
         }
     }

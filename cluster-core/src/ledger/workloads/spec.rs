@@ -81,6 +81,8 @@ pub struct WorkloadSpec {
     pub alert_checks: Vec<CheckSpec>,
     /// By the names in `ports`. A port that isn't listed uses TCP.
     pub port_protocols: BTreeMap<String, PortProtocol>,
+    /// `data.ignore`: where the service writes files that needn't move with it. From feature level 5 on.
+    pub ignored_paths: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -148,6 +150,7 @@ impl WorkloadSpec {
             after: Vec::new(),
             alert_checks: Vec::new(),
             port_protocols: BTreeMap::new(),
+            ignored_paths: Vec::new(),
         }
     }
 

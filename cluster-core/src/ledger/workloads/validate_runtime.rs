@@ -7,8 +7,8 @@ use crate::{
         CheckSpec, is_secret_name,
         validate::{Checked, ensure},
     },
-    limits::{COMMAND_BYTES, CONDITION_BYTES, REPLICAS_MAX, VALUE_BYTES},
-    text::catalogue::{general, rejections, secrets},
+    limits::{COMMAND_BYTES, CONDITION_BYTES, IGNORED_PATHS_MAX, REPLICAS_MAX, VALUE_BYTES},
+    text::catalogue::{general, rejections, secrets, volumes},
 };
 
 const DAY_MS: u64 = 86_400_000;
@@ -17,6 +17,17 @@ const KEPT_MAX: u32 = 10_000;
 /// A text that fits into a command line, a path or a request.
 pub(crate) fn is_text(text: &str) -> bool {
     !text.is_empty() && text.len() <= VALUE_BYTES && !text.contains(char::is_control)
+}
+
+impl WorkloadSpec {
+    /// Whether `data.ignore` may have this path. A pattern would silently match nothing.
+    #[must_use]
+    pub fn can_ignore(path: &str) -> bool {
+        is_text(path)
+            && path.starts_with('/')
+            && !path.contains('*')
+            && path.split('/').all(|name| name != "..")
+    }
 }
 
 pub(in crate::ledger) fn check(spec: &WorkloadSpec) -> Checked {
@@ -52,6 +63,11 @@ pub(in crate::ledger) fn check(spec: &WorkloadSpec) -> Checked {
     ensure(spec.port_protocols.keys().all(|port| spec.ports.contains_key(port)), || {
         rejections::PROTOCOL_WITHOUT_PORT.with(&[name])
     })?;
+    let ignored = &spec.ignored_paths;
+    ensure(
+        ignored.len() <= IGNORED_PATHS_MAX && ignored.iter().all(|path| WorkloadSpec::can_ignore(path)),
+        || volumes::INVALID_IGNORED_PATHS.with(&[name, &IGNORED_PATHS_MAX]),
+    )?;
     let update = &spec.update;
     ensure((1..=REPLICAS_MAX).contains(&update.max_unavailable), || {
         says("update.max_unavailable is out of range")

@@ -114,4 +114,11 @@ templates! {
     4374 PATH_NESTED "workload {0}: data.path overlaps {1}, whose files are in the images of a deleted volume, on \
         {2}. First apply it with that path. Then remove data.copies to get a plain directory, and add it again \
         with the new path. To start without those files, delete the images that `holdfast data list` shows"
+    4375 INVALID_IGNORED_PATHS "workload {0}: data.ignore takes up to {1} absolute paths, without `*` and `..`"
+    4376 UNREPLICATED_FILE "a failover would lose {0}, which the service writes outside data.path; move the file \
+        there, or list it or its directory in data.ignore"
+    4377 UNREPLICATED_CONTAINER_FILE "a failover would lose {0}, which a container writes outside the workload's \
+        data; save the file and mount its directory from that data, or list it or its directory in data.ignore"
+    4378 DATABASE_MOUNTED_AS_FILE "{0} is a database that is mounted as one file. Its journal stays in the container, \
+        so a failover can lose commits or corrupt the database; mount its directory instead"
 }

@@ -1,5 +1,6 @@
 //! File systems that should be mounted, and those that are.
 
+pub mod database_file;
 pub mod volume;
 
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
@@ -42,10 +43,13 @@ pub fn is_mount_point(path: &Path) -> io::Result<bool> {
 fn mount_points(table: &str, field: usize) -> impl Iterator<Item = PathBuf> {
     let lines = table.lines().filter(|line| !line.trim_start().starts_with('#'));
     let fields = lines.filter_map(move |line| line.split_ascii_whitespace().nth(field));
-    fields.filter(|field| field.starts_with('/')).map(|field| {
-        let text = field.replace("\\040", " ").replace("\\011", "\t").replace("\\134", "\\");
-        PathBuf::from(text)
-    })
+    fields.filter(|field| field.starts_with('/')).map(unescape)
+}
+
+/// Decodes a path in a table of mounts.
+#[must_use]
+pub fn unescape(field: &str) -> PathBuf {
+    field.replace("\\040", " ").replace("\\011", "\t").replace("\\134", "\\").into()
 }
 
 /// The mount point that `path` is below.

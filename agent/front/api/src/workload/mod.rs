@@ -61,7 +61,8 @@ impl WorkloadService for WorkloadApi {
             let why = starts::RELABEL_NEEDS_UPGRADE.text();
             return Err(errors::status(Code::FailedPrecondition, "UPGRADE_UNFINISHED", why));
         }
-        let specs = readable.filter(|spec| spec.needed_level() >= 4).take(1).collect();
+        let newest = readable.max_by_key(|spec| spec.needed_level());
+        let specs = Vec::from_iter(newest.filter(|spec| spec.needed_level() >= 4));
         self.0.check_upgraded(&Body::WorkloadsApplied { specs, if_version: None })?;
         let handle = async |call: Call, message: v1::ApplyWorkloadsRequest| self.apply(&call, message).await;
         let forward = |channel, request| async move { at(channel).apply_workloads(request).await };

@@ -1,10 +1,10 @@
-//! Warns of symbolic links out of the data directories of workloads that were just applied. A dry run reports them
-//! with the other problems of hosts.
+//! Warns of data that wouldn't move with the workloads that were just applied: symbolic links out of their data
+//! directories, and databases that are mounted as one file. A dry run reports them with the other problems of hosts.
 
 use super::plan_hosts::{ask, nodes_for, without_values};
 use crate::request::{call::Call, leader::Api};
 use cluster_core::{ids::NodeId, ledger::WorkloadSpec};
-use holdfast_probes::data_links;
+use holdfast_probes::{data_links, unreplicated::mounted_databases};
 use holdfast_proto::v1;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::timeout;
@@ -14,7 +14,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
 pub async fn add_warnings(api: &Api, call: &Call, specs: &[WorkloadSpec], changes: &mut [v1::PlannedChange]) {
     let mut questions: BTreeMap<NodeId, Vec<WorkloadSpec>> = BTreeMap::new();
-    for spec in specs.iter().filter(|spec| spec.storage.has_snapshots()) {
+    for spec in specs.iter().filter(|spec| !keys_of_warnings(spec).is_empty()) {
         let Some(change) = changes.iter().find(|change| change.workload == spec.name) else { continue };
         for node in api.backend.read(|ledger| nodes_for(ledger, spec, change)) {
             questions.entry(node).or_default().push(without_values(spec));
@@ -27,10 +27,14 @@ pub async fn add_warnings(api: &Api, call: &Call, specs: &[WorkloadSpec], change
     });
     let answers = futures::future::join_all(answers).await;
     for change in changes {
+        let spec = specs.iter().find(|spec| spec.name == change.workload);
+        let keys = spec.map(keys_of_warnings).unwrap_or_default();
         let mut nodes_by_warning: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (node, problems) in &answers {
             for problem in problems {
-                if problem.workload == change.workload && key_of(problem) == Some(data_links::KEY) {
+                if problem.workload == change.workload
+                    && key_of(problem).is_some_and(|key| keys.contains(&key))
+                {
                     nodes_by_warning
                         .entry(&problem.text)
                         .or_default()
@@ -42,6 +46,17 @@ pub async fn add_warnings(api: &Api, call: &Call, specs: &[WorkloadSpec], change
             change.notes.push(format!("warning: on {}: {warning}", nodes.join(", ")));
         }
     }
+}
+
+fn keys_of_warnings(spec: &WorkloadSpec) -> Vec<&'static str> {
+    let mut keys = Vec::new();
+    if spec.storage.has_snapshots() {
+        keys.push(data_links::KEY);
+    }
+    if spec.data_directory().is_some() && !spec.driver.bind_mounts().is_empty() {
+        keys.push(mounted_databases::KEY);
+    }
+    keys
 }
 
 /// The key of the workload's file that a problem is about.

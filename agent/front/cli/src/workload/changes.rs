@@ -182,6 +182,9 @@ fn merge_fields(spec: &WorkloadSpec, fields: &mut Settings) {
     if spec.kind() != WorkloadKind::Replicas {
         fields.remove("replicas");
     }
+    if spec.data.as_ref().is_some_and(|data| data.ignore.is_empty()) {
+        fields.remove("data.ignore");
+    }
     for (name, protocol) in from_wire(spec).map(|spec| spec.port_protocols).unwrap_or_default() {
         fields.remove(&format!("port_protocols.{name}"));
         if let Some(port) = fields.get_mut(&format!("ports.{name}")) {

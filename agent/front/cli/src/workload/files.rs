@@ -17,6 +17,8 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 /// The most mistakes that are shown.
 const SHOWN_MAX: usize = 20;
+/// The lowest feature level with settings that a released agent doesn't know.
+const FIRST_DROPPED_LEVEL: u16 = 3;
 
 /// Refuses to send the settings of feature level 4 to an older agent. It would start a workload without its files, or
 /// restart it for a check that should only alert.
@@ -36,12 +38,14 @@ pub async fn check_agent(client: &CliClient, specs: &[WorkloadSpec]) -> Result<(
 
 /// Warns if an agent of an older release has stored these workloads: it drops the settings that it doesn't know.
 pub async fn warn_of_dropped_settings(client: &CliClient, specs: &[WorkloadSpec]) {
+    let newest = specs.iter().map(needed_level).fold(FIRST_DROPPED_LEVEL, u16::max);
+    let has_new_settings = |spec: &WorkloadSpec| needed_level(spec) >= newest;
     let new: Vec<&WorkloadSpec> = specs.iter().filter(|spec| has_new_settings(spec)).collect();
     // One agent has stored them all, so one of them tells.
     let Some(first) = new.first() else { return };
     // The change was made, so an error isn't worth failing for.
     let stored = client.get_workload(GetWorkloadRequest { name: first.name.clone() }).await;
-    if stored.ok().and_then(|answer| answer.workload?.spec).is_none_or(|stored| has_new_settings(&stored)) {
+    if stored.ok().and_then(|answer| answer.workload?.spec).as_ref().is_none_or(has_new_settings) {
         return;
     }
     for spec in new {
@@ -52,8 +56,8 @@ pub async fn warn_of_dropped_settings(client: &CliClient, specs: &[WorkloadSpec]
     }
 }
 
-fn has_new_settings(spec: &WorkloadSpec) -> bool {
-    from_wire(spec).is_ok_and(|spec| !spec.is_of_level_2())
+fn needed_level(spec: &WorkloadSpec) -> u16 {
+    from_wire(spec).map_or(0, |spec| spec.needed_level())
 }
 
 /// Warns of commands that probably don't do what is meant.

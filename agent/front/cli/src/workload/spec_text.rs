@@ -264,6 +264,9 @@ fn limits(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
             data.backup.as_ref().map(|backup| format!(", every {} to {}", span(backup.every_ms), backup.to));
         lines.push(("Data", format!("{}{}", or_dash(&data.path), to.unwrap_or_default())));
         lines.extend(data.copies.map(|_| ("Copies", super::volume::describe_spec(data))));
+        if !data.ignore.is_empty() {
+            lines.push(("Ignored", or_dash(&data.ignore.join(", "))));
+        }
     }
     if let Some(data) = spec.data.as_ref().filter(|data| data.copies.is_none()) {
         let waits = match spec

@@ -2,6 +2,8 @@
 
 use super::{Translator, fields, items, text, without_extensions};
 use crate::project::{Mount, MountKind, Service, Source, anonymous_path, place_of};
+use cluster_core::text::catalogue::volumes;
+use holdfast_common::mounts::database_file;
 use serde_json::Value;
 use std::{
     collections::BTreeMap,
@@ -107,6 +109,7 @@ impl Translator<'_> {
     }
 
     pub(super) fn mounts(&mut self, name: &str, written: &Value, binds: &Binds, service: &mut Service) {
+        self.warn_of_mounted_databases(name, written);
         let mut passed = Vec::new();
         for mount in items(&written["volumes"]) {
             let (source, target) = (text(&mount["source"]), text(&mount["target"]));
@@ -146,6 +149,15 @@ impl Translator<'_> {
         }
         if !passed.is_empty() {
             service.definition.insert("volumes".to_owned(), passed.into());
+        }
+    }
+
+    fn warn_of_mounted_databases(&mut self, name: &str, written: &Value) {
+        let writable =
+            items(&written["volumes"]).filter(|mount| mount["read_only"] != true && mount["type"] != "tmpfs");
+        let mounts: Vec<_> = writable.map(|mount| (text(&mount["source"]), text(&mount["target"]))).collect();
+        for source in database_file::mounted_alone(&mounts) {
+            self.warn(format!("service {name}: {}", volumes::DATABASE_MOUNTED_AS_FILE.with(&[&source])));
         }
     }
 

@@ -93,6 +93,8 @@ fn mounts_are_replicated_or_a_part_of_the_version() {
     assert_eq!(result.sources["volumes/db"], Source::Volume("shop_db".to_owned()));
     assert!(!result.sources.contains_key("project/uploads/logo.svg"), "it is copied with its directory");
     assert_eq!(Vec::from_iter(result.installed.keys()), ["project/conf/a.conf", "project/settings.ini"]);
+    let warnings = Vec::from_iter(result.notes.iter().filter(|note| note.contains("mounted as one file")));
+    assert!(warnings.len() == 1 && warnings[0].contains("app.db"), "{warnings:?}");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Whether processes of this node still run files that an upgrade has replaced. The ledger gets each change.
 
-mod scan;
+pub(crate) mod scan;
 
 use crate::{Finding, NodeProbe, ProbeContext, start_problems, thread};
 use cluster_core::{

@@ -7,7 +7,7 @@ use cluster_core::{
 };
 use holdfast_common::{outdated, proc_stat, proc_strings};
 use holdfast_guard::{
-    cgroup::EngineGroup,
+    cgroup::{Cgroup, EngineGroup},
     keeper::state::State as KeeperState,
     program,
     state::{State, StateError},
@@ -70,11 +70,8 @@ impl Scan {
                 self.add_own(wrapper, pid)?;
             }
         }
-        for path in &state.spec.outside {
-            let group = EngineGroup::find(path).ok_or_else(|| io::Error::other("no cgroups are mounted"))?;
-            for pid in group.processes() {
-                self.add(workload, pid)?;
-            }
+        for pid in processes_of_engine(state)? {
+            self.add(workload, pid)?;
         }
         Ok(())
     }
@@ -121,6 +118,30 @@ impl Scan {
     }
 }
 
+/// The processes of an instance, without its guard and the client of its engine.
+pub fn processes_of_service(state: &State) -> io::Result<Vec<u32>> {
+    if !state.spec.outside.is_empty() {
+        return processes_of_engine(state);
+    }
+    let Some(guard) = living(state.guard)? else { return Ok(Vec::new()) };
+    let mut processes = match state.confinement.as_ref().and_then(|confinement| confinement.cgroup.as_ref()) {
+        Some(directory) => Cgroup::at(directory).processes(),
+        None => Vec::from_iter(descendants(&children()?, guard)),
+    };
+    processes.retain(|pid| !is_part_of_guard(*pid));
+    Ok(processes)
+}
+
+/// The processes that systemd or a container engine runs for an instance.
+fn processes_of_engine(state: &State) -> io::Result<Vec<u32>> {
+    let mut processes = Vec::new();
+    for path in &state.spec.outside {
+        let group = EngineGroup::find(path).ok_or_else(|| io::Error::other("no cgroups are mounted"))?;
+        processes.extend(group.processes());
+    }
+    Ok(processes)
+}
+
 fn short_name(file: &Path) -> String {
     let mut name = file.file_name().unwrap_or_default().to_string_lossy().replace(char::is_control, "?");
     name.truncate(name.floor_char_boundary(OUTDATED_NAME_BYTES));
@@ -131,7 +152,7 @@ fn living(process: Option<ProcessId>) -> io::Result<Option<u32>> {
     process.map_or(Ok(None), |process| Ok(process.is_alive()?.then_some(process.pid)))
 }
 
-fn is_gone(error: &io::Error) -> bool {
+pub fn is_gone(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::NOENT | Errno::SRCH))
 }
 

@@ -134,6 +134,9 @@ impl Draft {
         if let Some((volume, from)) = spec.storage.volume_mut().zip(args.from.clone()) {
             volume.from = Some(from);
         }
+        if !args.ignore.is_empty() {
+            spec.ignored_paths.clone_from(&args.ignore);
+        }
         let allow_engine_socket = args.allow_engine_socket || source.allow_engine_socket;
         Ok(Self {
             spec,

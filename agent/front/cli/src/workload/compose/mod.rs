@@ -44,6 +44,9 @@ pub struct ComposeArgs {
     /// The node whose containers and volumes are adopted (default: this host)
     #[arg(long, value_name = "NODE")]
     pub from: Option<String>,
+    /// A file or directory in the containers whose content needn't move (data.ignore); repeat it for each path
+    #[arg(long, value_name = "PATH")]
+    pub ignore: Vec<String>,
     /// Also run the services of this profile
     #[arg(long)]
     pub profile: Vec<String>,

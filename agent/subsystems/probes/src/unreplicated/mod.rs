@@ -1,0 +1,197 @@
+//! Notices data that a service writes outside the directory that moves with it, and reports that as an observation.
+//!
+//! Each workload has a task with at most one scan, in a thread of its own. So a hanging disk delays nothing else, and leaves
+//! the last report as it is.
+
+mod content;
+mod findings;
+mod mount_table;
+pub mod mounted_databases;
+mod namespace;
+mod pace;
+mod scanner;
+mod search;
+
+use crate::thread;
+use cluster_core::{
+    ledger::{Concern, Feature, Ledger, WorkloadSpec},
+    limits::clip,
+    text::{Part, Text, catalogue::volumes},
+};
+use findings::Findings;
+use holdfast_node::LocalNode;
+use pace::{PAUSE_MIN, Pace};
+use rustix::time::{ClockId, clock_gettime};
+use scanner::{Scanner, Service};
+use std::{
+    collections::BTreeMap,
+    io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+use tokio::{
+    sync::watch::{Receiver, Sender, channel},
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+
+/// The ledger is read at most this often.
+const FOLLOW_EVERY: Duration = Duration::from_secs(1);
+/// A longer path would displace the advice.
+const PATH_BYTES: usize = 512;
+
+/// Follows the workloads with data on this host until the agent exits.
+pub async fn watch(local: LocalNode) {
+    let mut applied = local.applied.clone();
+    let mut watched: BTreeMap<String, Sender<Service>> = BTreeMap::new();
+    let mut tasks = JoinSet::new();
+    loop {
+        if let Some(mut reported) = local.read(|ledger| reported_files(&local, ledger)) {
+            let services = local.read(|ledger| services(&local, ledger));
+            for name in watched.keys().chain(reported.keys()).filter(|name| !services.contains_key(*name)) {
+                local.observations.set(name, Concern::UnreplicatedWrites, Vec::new());
+            }
+            watched.retain(|name, _| services.contains_key(name));
+            for (name, service) in services {
+                let sender = watched.entry(name.clone()).or_insert_with(|| {
+                    let (sender, changes) = channel(service.clone());
+                    let findings = Findings::inherit(reported.remove(&name).unwrap_or_default());
+                    tasks.spawn(watch_service(local.clone(), name, changes, Scanner::new(findings)));
+                    sender
+                });
+                if *sender.borrow() != service {
+                    sender.send_replace(service);
+                }
+            }
+        }
+        while tasks.try_join_next().is_some() {}
+        sleep(FOLLOW_EVERY).await;
+        if applied.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// By workload. `None` while the cluster takes no reports, or this node's copy of the ledger may be old.
+fn reported_files(local: &LocalNode, ledger: &Ledger) -> Option<BTreeMap<String, Vec<PathBuf>>> {
+    let node =
+        ledger.nodes.get(&local.identity.node).filter(|node| node.session == local.identity.session)?;
+    let mut files: BTreeMap<String, Vec<PathBuf>> = BTreeMap::new();
+    for (name, observations) in node.examination.iter().flat_map(|found| &found.observations) {
+        for observation in observations.iter().filter(|one| one.concern == Concern::UnreplicatedWrites) {
+            files.entry(name.clone()).or_default().extend(file_of(&observation.text));
+        }
+    }
+    ledger.has(Feature::HostObservations).then_some(files)
+}
+
+fn services(local: &LocalNode, ledger: &Ledger) -> BTreeMap<String, Service> {
+    let mut services = BTreeMap::new();
+    let mut directories = Vec::new();
+    for (name, _, placement) in ledger.placements_on(local.identity.node) {
+        let Some(workload) = ledger.workloads.get(name) else { continue };
+        let running = workload.spec_of(placement);
+        let Some(directory) = running.data_directory() else { continue };
+        directories.push(PathBuf::from(directory));
+        if may_dump_its_data(&workload.spec) {
+            continue;
+        }
+        let service = services.entry(name.to_owned()).or_insert_with(|| Service {
+            version: workload.version,
+            healthy_instances: Vec::new(),
+            uses_containers: running.driver.capabilities().uses_containers,
+            data_directories: Vec::new(),
+            ignored: workload.spec.ignored_paths.clone(),
+        });
+        if placement.serves_since(running).is_some() {
+            service.healthy_instances.push(placement.instance);
+        }
+    }
+    for service in services.values_mut() {
+        service.data_directories.clone_from(&directories);
+    }
+    services
+}
+
+/// A hook may copy the data into the directory before each snapshot.
+fn may_dump_its_data(spec: &WorkloadSpec) -> bool {
+    spec.storage.moves_by_snapshots() && spec.storage.backup().is_some_and(|backup| backup.before.is_some())
+}
+
+/// Returns when `changes` is closed.
+async fn watch_service(local: LocalNode, name: String, mut changes: Receiver<Service>, mut scanner: Scanner) {
+    let mut pace = Pace::default();
+    loop {
+        let service = changes.borrow_and_update().clone();
+        let mut pause = PAUSE_MIN;
+        if !service.healthy_instances.is_empty() {
+            match scan(&mut scanner, service.clone(), local.identity.data_dir.clone()).await {
+                Ok(cpu_time) => {
+                    pause =
+                        pace.pause_after(cpu_time, service.data_directories.len(), scanner.awaits_start());
+                }
+                Err(error) => tracing::debug!(workload = name, %error, "can't look for unreplicated writes"),
+            }
+        }
+        if changes.has_changed().is_err() {
+            return;
+        }
+        scanner.findings.dismiss(|path| search::is_ignored(&service.ignored, path));
+        let texts = scanner.findings.reported().map(|path| describe(&service, path)).collect();
+        local.observations.set(&name, Concern::UnreplicatedWrites, texts);
+        match timeout(pause, changes.changed()).await {
+            Ok(Ok(())) => pace = Pace::default(),
+            Ok(Err(_closed)) => return,
+            Err(_elapsed) => {}
+        }
+    }
+}
+
+/// Returns the scan's CPU time. A failed scan leaves `scanner` unchanged.
+async fn scan(scanner: &mut Scanner, service: Service, data_dir: PathBuf) -> io::Result<Duration> {
+    let mut next = scanner.clone();
+    let work = move || -> io::Result<(Scanner, Duration)> {
+        next.scan(&service, &data_dir)?;
+        // The thread was started for this scan.
+        Ok((next, clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()))
+    };
+    let (next, cpu_time) = thread::run(work).await.map_err(io::Error::other)??;
+    *scanner = next;
+    Ok(cpu_time)
+}
+
+fn describe(service: &Service, path: &Path) -> Text {
+    let template = if service.uses_containers {
+        volumes::UNREPLICATED_CONTAINER_FILE
+    } else {
+        volumes::UNREPLICATED_FILE
+    };
+    template.with(&[&clip(&path.to_string_lossy().replace(char::is_control, "?"), PATH_BYTES)])
+}
+
+/// The value that `describe` has put into a text.
+fn file_of(text: &Text) -> Option<PathBuf> {
+    let Part::Template(_, values) = text.parts()? else { return None };
+    let Part::Literal(path) = values.first()? else { return None };
+    Some(PathBuf::from(*path))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_agent_keeps_a_reported_file_while_it_cannot_scan() {
+        let service = Service {
+            version: 1,
+            healthy_instances: Vec::new(),
+            uses_containers: true,
+            data_directories: Vec::new(),
+            ignored: Vec::new(),
+        };
+        let path = Path::new("/data/my app.db-wal");
+        let mut scanner = Scanner::new(Findings::inherit(file_of(&describe(&service, path))));
+        scanner.scan(&service, Path::new("/no/such/directory")).unwrap_err();
+        assert_eq!(Vec::from_iter(scanner.findings.reported()), [path]);
+    }
+}

@@ -1,0 +1,121 @@
+//! Scans one service, and remembers what the next scan needs.
+
+use super::{
+    findings::Findings,
+    mount_table::MountTable,
+    namespace::{Namespace, Process},
+    search::Search,
+};
+use crate::outdated::scan::processes_of_service;
+use cluster_core::ids::InstanceId;
+use holdfast_common::mounts;
+use holdfast_guard::state::State;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    path::{Path, PathBuf},
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+};
+
+/// How long a start lasts at least, and how long for a healthy container that listens on no port.
+const START_MIN: Duration = Duration::from_secs(2);
+const START_MAX: Duration = Duration::from_secs(60);
+
+/// What the ledger says of a workload on this host.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Service {
+    /// A new version may replace containers within the same instance.
+    pub version: u64,
+    pub healthy_instances: Vec<InstanceId>,
+    pub uses_containers: bool,
+    /// Its own, and those of the other workloads on this host.
+    pub data_directories: Vec<PathBuf>,
+    pub ignored: Vec<String>,
+}
+
+/// What is known of a namespace for as long as its oldest process runs.
+#[derive(Clone, Default)]
+struct Run {
+    /// See `Search::settled_at`. A new agent doesn't know how long a start took, and begins at its first scan.
+    settled_at: Option<SystemTime>,
+    found: BTreeSet<PathBuf>,
+}
+
+#[derive(Clone)]
+pub struct Scanner {
+    pub findings: Findings,
+    runs: BTreeMap<Process, Run>,
+}
+
+impl Scanner {
+    pub fn new(findings: Findings) -> Self {
+        Self { findings, runs: BTreeMap::new() }
+    }
+
+    pub fn awaits_start(&self) -> bool {
+        self.runs.values().any(|run| run.settled_at.is_none())
+    }
+
+    /// Blocks on the disk and on the examined processes. `data_dir` is the agent's directory.
+    pub fn scan(&mut self, service: &Service, data_dir: &Path) -> io::Result<()> {
+        let mut processes = Vec::new();
+        for instance in &service.healthy_instances {
+            let state = State::read(&data_dir.join("guards"), *instance).map_err(io::Error::other)?;
+            processes.extend(processes_of_service(&state)?);
+        }
+        let host = MountTable::of(std::process::id())?;
+        let mut namespaces = Namespace::all_of(&processes)?;
+        let mut directories = service.data_directories.clone();
+        directories.push(data_dir.to_owned());
+        if service.uses_containers {
+            // The engine's own processes see the files of the host.
+            let root = Path::new("/");
+            namespaces.retain(|namespace| namespace.mounts.locate(root) != host.locate(root));
+        } else {
+            // These may lead through symbolic links.
+            directories.extend(service.ignored.iter().map(PathBuf::from));
+        }
+        if namespaces.is_empty() {
+            return Err(io::Error::other("none of its processes can be examined"));
+        }
+        let covered: Vec<_> =
+            directories.iter().flat_map(|path| host.locate_tree(&mounts::resolve(path))).collect();
+
+        let is_first_scan = self.runs.is_empty();
+        self.runs.retain(|process, _| namespaces.iter().any(|namespace| namespace.oldest == *process));
+        for namespace in &namespaces {
+            let run = self.runs.entry(namespace.oldest).or_default();
+            if run.settled_at.is_none() && has_started(service, namespace) {
+                run.settled_at = Some(SystemTime::now());
+            }
+            let search = Search {
+                namespace,
+                is_container: service.uses_containers,
+                covered: &covered,
+                ignored: &service.ignored,
+                settled_at: run.settled_at,
+            };
+            let mut found = search.run();
+            for path in self.findings.reported() {
+                let is_inherited = is_first_scan && search.remains(path, namespace.started_at);
+                if is_inherited || (run.found.contains(path) && search.remains(path, UNIX_EPOCH)) {
+                    found.insert(path.clone());
+                }
+            }
+            run.found = found;
+        }
+        let mut found: BTreeSet<PathBuf> = self.runs.values().flat_map(|run| &run.found).cloned().collect();
+        if self.awaits_start() {
+            // It isn't known yet what the new processes write.
+            found.extend(self.findings.reported().cloned());
+        }
+        self.findings.add_scan(Instant::now(), &found);
+        Ok(())
+    }
+}
+
+/// A container without a health check is healthy while its entry point still generates files.
+fn has_started(service: &Service, namespace: &Namespace) -> bool {
+    let age = namespace.started_at.elapsed().unwrap_or_default();
+    age >= START_MIN && (!service.uses_containers || age >= START_MAX || namespace.listens())
+}
