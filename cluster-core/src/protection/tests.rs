@@ -126,6 +126,13 @@ fn unreplicated_writes_count_only_where_the_workload_runs() {
 }
 
 #[test]
+fn a_workload_that_is_down_is_not_protected() {
+    let mut play = running(vec![singleton("app")]);
+    play.declare(&[&play.where_is("app", 0)]);
+    assert_eq!(assess(&play, "app").state, State::AtRisk);
+}
+
+#[test]
 fn a_dead_voter_is_a_risk_without_a_further_alert() {
     let mut play = running(vec![singleton("app")]);
     play.lose(&[&play.name(others(&play)[1])]);

@@ -105,6 +105,10 @@ impl Survey<'_> {
 
     fn check_risks(&self, workload: &Workload) -> Check<Vec<NodeId>> {
         let hosts: BTreeSet<NodeId> = self.hosts_of(workload).collect();
+        let has_failed = workload.slots.values().any(|slot| slot.failure.is_some() || slot.lost.is_some());
+        if has_failed && workload.placed().all(|placed| placed.state != InstanceState::Running) {
+            return Err(known_risk(protection::DOWN.text()));
+        }
         self.check_writes(workload, &hosts)?;
         if let Some(copies) = self.copies(workload) {
             self.check_copies(workload, &copies)?;

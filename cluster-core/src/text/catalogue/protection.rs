@@ -32,4 +32,5 @@ templates! {
     7028 ADVICE "Don't restart its host. `holdfast workload show {0}` has the reasons."
     7029 RESOLVED "{0} is no longer at risk"
     7030 MORE_WARNINGS "`holdfast status` shows further workloads with less protection"
+    7031 DOWN "it has failed, and no instance runs"
 }
