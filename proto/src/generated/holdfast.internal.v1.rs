@@ -1082,6 +1082,36 @@ pub mod share_connections_request {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ShareConnectionsResponse {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetSetupsRequest {
+    #[prost(uint64, tag = "1")]
+    pub cluster_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub from: u64,
+    /// As in ReportRequest.
+    #[prost(uint64, tag = "3")]
+    pub to: u64,
+    /// The wanted workloads, with the revisions that the caller has, and without content.
+    #[prost(message, repeated, tag = "4")]
+    pub known: ::prost::alloc::vec::Vec<ServiceSetup>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetSetupsResponse {
+    /// Only those that have another revision.
+    #[prost(message, repeated, tag = "1")]
+    pub changed: ::prost::alloc::vec::Vec<ServiceSetup>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServiceSetup {
+    #[prost(string, tag = "1")]
+    pub workload: ::prost::alloc::string::String,
+    /// 0 if the caller has none.
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+    /// JSON with the versions of packages, the checksums of files, and ports.
+    #[prost(bytes = "vec", tag = "3")]
+    pub content: ::prost::alloc::vec::Vec<u8>,
+}
 /// Generated client implementations.
 pub mod peer_service_client {
     #![allow(
@@ -1823,6 +1853,33 @@ pub mod peer_service_client {
                 );
             self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
+        /// A standby asks how the services that run on this node are set up. From feature level 5 on.
+        pub async fn get_setups(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetSetupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetSetupsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::BytesCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.internal.v1.PeerService/GetSetups",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("holdfast.internal.v1.PeerService", "GetSetups"),
+                );
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
+        }
     }
 }
 /// Generated server implementations.
@@ -2024,6 +2081,14 @@ pub mod peer_service_server {
             request: tonic::Request<super::ShareConnectionsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ShareConnectionsResponse>,
+            tonic::Status,
+        >;
+        /// A standby asks how the services that run on this node are set up. From feature level 5 on.
+        async fn get_setups(
+            &self,
+            request: tonic::Request<super::GetSetupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetSetupsResponse>,
             tonic::Status,
         >;
     }
@@ -3246,6 +3311,51 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ShareConnectionsSvc(inner);
+                        let codec = crate::unary::BytesCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.internal.v1.PeerService/GetSetups" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetSetupsSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::GetSetupsRequest>
+                    for GetSetupsSvc<T> {
+                        type Response = super::GetSetupsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetSetupsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::get_setups(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetSetupsSvc(inner);
                         let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

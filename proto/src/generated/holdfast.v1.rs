@@ -457,6 +457,9 @@ pub struct Workload {
     pub outdated: ::prost::alloc::vec::Vec<OutdatedInstance>,
     #[prost(message, optional, tag = "26")]
     pub protection: ::core::option::Option<Protection>,
+    /// The whole cluster is stopped, so the workload can't start before StartCluster.
+    #[prost(bool, tag = "27")]
+    pub cluster_stopped: bool,
 }
 /// What would happen to a workload if one of its hosts were lost now.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1177,6 +1180,9 @@ pub struct DataSpec {
     /// What the service will copy into the new volume. Without `size_bytes`, the volume begins with room for that.
     #[prost(uint64, optional, tag = "10")]
     pub expected_bytes: ::core::option::Option<u64>,
+    /// Files and directories outside `path` that the service writes, and that needn't move. Also without `copies`.
+    #[prost(string, repeated, tag = "11")]
+    pub ignore: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupSpec {
@@ -6008,6 +6014,34 @@ pub struct GetStatusResponse {
     /// Set while the whole cluster is in maintenance.
     #[prost(message, optional, tag = "18")]
     pub maintenance_until: ::core::option::Option<::prost_types::Timestamp>,
+    /// Set from StopCluster until StartCluster.
+    #[prost(message, optional, tag = "19")]
+    pub stop: ::core::option::Option<ClusterStop>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterStop {
+    #[prost(message, optional, tag = "1")]
+    pub since: ::core::option::Option<::prost_types::Timestamp>,
+    /// The workloads that haven't stopped yet. The servers of a volume are named NAME.data.
+    #[prost(string, repeated, tag = "2")]
+    pub remaining: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The longest time that one of the stops under way may take.
+    #[prost(uint64, tag = "3")]
+    pub stop_timeout_ms: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StopClusterRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StopClusterResponse {
+    #[prost(enumeration = "PlanAction", tag = "1")]
+    pub action: i32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StartClusterRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StartClusterResponse {
+    #[prost(enumeration = "PlanAction", tag = "1")]
+    pub action: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListNodesRequest {
@@ -6402,6 +6436,57 @@ pub mod cluster_service_client {
                 .insert(GrpcMethod::new("holdfast.v1.ClusterService", "UndrainNode"));
             self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
+        /// Stops all workloads in order, for a planned power cut. Returns when the order is committed; poll GetStatus until
+        /// `stop.remaining` is empty.
+        pub async fn stop_cluster(
+            &mut self,
+            request: impl tonic::IntoRequest<super::StopClusterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::StopClusterResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::BytesCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.ClusterService/StopCluster",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.ClusterService", "StopCluster"));
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
+        }
+        /// Starts the workloads that StopCluster has stopped.
+        pub async fn start_cluster(
+            &mut self,
+            request: impl tonic::IntoRequest<super::StartClusterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::StartClusterResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::BytesCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.ClusterService/StartCluster",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.ClusterService", "StartCluster"));
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
+        }
         /// Removes a node that is gone for good from the list.
         pub async fn remove_node(
             &mut self,
@@ -6552,6 +6637,23 @@ pub mod cluster_service_server {
             request: tonic::Request<super::UndrainNodeRequest>,
         ) -> std::result::Result<
             tonic::Response<super::UndrainNodeResponse>,
+            tonic::Status,
+        >;
+        /// Stops all workloads in order, for a planned power cut. Returns when the order is committed; poll GetStatus until
+        /// `stop.remaining` is empty.
+        async fn stop_cluster(
+            &self,
+            request: tonic::Request<super::StopClusterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::StopClusterResponse>,
+            tonic::Status,
+        >;
+        /// Starts the workloads that StopCluster has stopped.
+        async fn start_cluster(
+            &self,
+            request: tonic::Request<super::StartClusterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::StartClusterResponse>,
             tonic::Status,
         >;
         /// Removes a node that is gone for good from the list.
@@ -6879,6 +6981,96 @@ pub mod cluster_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = UndrainNodeSvc(inner);
+                        let codec = crate::unary::BytesCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.ClusterService/StopCluster" => {
+                    #[allow(non_camel_case_types)]
+                    struct StopClusterSvc<T: ClusterService>(pub Arc<T>);
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::StopClusterRequest>
+                    for StopClusterSvc<T> {
+                        type Response = super::StopClusterResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::StopClusterRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ClusterService>::stop_cluster(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = StopClusterSvc(inner);
+                        let codec = crate::unary::BytesCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.ClusterService/StartCluster" => {
+                    #[allow(non_camel_case_types)]
+                    struct StartClusterSvc<T: ClusterService>(pub Arc<T>);
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::StartClusterRequest>
+                    for StartClusterSvc<T> {
+                        type Response = super::StartClusterResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::StartClusterRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ClusterService>::start_cluster(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = StartClusterSvc(inner);
                         let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -13372,7 +13564,7 @@ pub mod access_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClusterSecret {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -13394,6 +13586,12 @@ pub struct ClusterSecret {
     /// A host that is no longer in the cluster could read this value.
     #[prost(bool, tag = "8")]
     pub known_to_former_host: bool,
+    /// The services that have refused this value and keep the last good one, each with the reason.
+    #[prost(btree_map = "string, string", tag = "9")]
+    pub refused_by: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListSecretsRequest {}
@@ -13419,7 +13617,7 @@ pub struct SetSecretRequest {
     #[prost(bool, tag = "5")]
     pub force: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SetSecretResponse {
     #[prost(message, optional, tag = "1")]
     pub secret: ::core::option::Option<ClusterSecret>,
