@@ -44,8 +44,11 @@ pub fn commands() -> Vec<Command> {
         change(RoleChange::VerificationDue { last: 0 }),
     ];
     let restore = cancelled_restore(bodies.len() as u64 + 1);
+    let next = (bodies.len() + restore.len()) as u64 + 1;
+    let at = WallTime(1_700_000_000_000 + next * 10);
+    let health = crate::level_5_health::bodies(next, at, GENERATION.next().next());
     (1..)
-        .zip(bodies.into_iter().chain(restore))
+        .zip(bodies.into_iter().chain(restore).chain(health))
         .map(|(request, body)| command(5, request, request * 10, body))
         .collect()
 }

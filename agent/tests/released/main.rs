@@ -10,6 +10,7 @@ mod level_4_care;
 mod level_4_project;
 mod level_4_site;
 mod level_5;
+mod level_5_health;
 
 use cluster_core::{
     ids::LogId,
