@@ -120,6 +120,8 @@ fn is_left_alone(lab: &Lab) -> Result<Run, LabError> {
     stays_true("it isn't restarted", WATCHED_FOR, || has_started(lab, 1))?;
     lab.ask(0, &["maintenance", "off", "app"])?;
     wait_until("its restart", SETTLES, || has_started(lab, 2))?;
+    // The cluster is healthy only once another host could take over.
+    symlink("/bin/sh", lab.disk_of(0).join("sh")).map_err(LabError::io("install the program"))?;
     lab.until_healthy(SETTLES)?;
     Ok(Run::new("a check that only alerts, and an exit during maintenance"))
 }
