@@ -34,7 +34,7 @@ pub(super) enum Remedy {
     Nothing,
 }
 
-/// Why a host couldn't take over. It becomes a text only if somebody reads it.
+/// Why a host couldn't take over. `Survey::describe` formats it on demand.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Exclusion<'w> {
     /// The workload that was asked about, or one with which that must run.

@@ -33,7 +33,7 @@ pub struct Inspection {
 }
 
 impl Store {
-    /// A file that has the wanted content is recorded as installed, whoever has written it.
+    /// A file that has the wanted content is recorded as installed, even if another program wrote it.
     pub fn inspect(&self, wanted: &WantedFile) -> io::Result<Inspection> {
         let only = |condition| Ok(Inspection { condition, original: None, has_inherited: false });
         let Some(mut record) = self.record(&wanted.path) else { return only(Condition::Unknown) };

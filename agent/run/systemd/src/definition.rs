@@ -33,7 +33,7 @@ pub struct Definition {
     pub user: Option<String>,
     pub group: Option<String>,
     pub other_groups: Vec<String>,
-    /// The modes of files don't restrict the service, whoever its user is.
+    /// The service bypasses file permissions, regardless of its user.
     pub is_privileged: bool,
     /// The service has mounts or a root of its own, so its paths may mean other files than on the host.
     pub has_own_view: bool,
