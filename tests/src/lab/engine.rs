@@ -18,6 +18,7 @@ use std::{
 
 /// An image with busybox alone.
 pub const IMAGE: &str = "lab/box:1";
+const IMAGE_ARCHIVE: &str = "image.tar";
 const COMMANDS: [&str; 3] = ["sh", "sleep", "cat"];
 const STARTS_WITHIN: Duration = Duration::from_secs(60);
 /// The engine looks for control groups at the usual place, and keeps its files in `/run`.
@@ -59,7 +60,8 @@ impl Engine {
         wait_until("the engine to answer", STARTS_WITHIN, || {
             engine.docker(&["version"]).map(drop).map_err(|error| error.to_string())
         })?;
-        engine.import()?;
+        engine.make_image()?;
+        engine.import_image()?;
         Ok(engine)
     }
 
@@ -107,8 +109,8 @@ impl Engine {
         tool(&[&["docker", &host], words].concat(), None)
     }
 
-    fn import(&self) -> Result<(), LabError> {
-        let (root, archive) = (self.directory.join("image"), self.directory.join("image.tar"));
+    fn make_image(&self) -> Result<(), LabError> {
+        let (root, archive) = (self.directory.join("image"), self.directory.join(IMAGE_ARCHIVE));
         let make = || {
             fs::create_dir_all(root.join("bin"))?;
             fs::copy("/bin/busybox", root.join("bin/busybox"))?;
@@ -117,8 +119,11 @@ impl Engine {
         make().map_err(LabError::io("make an image"))?;
         let (root, archive) = (root.display().to_string(), archive.display().to_string());
         // The image is the same on all hosts, although each engine gives it another id.
-        tool(&["tar", "--mtime=@0", "--sort=name", "-C", &root, "-cf", &archive, "."], None)?;
-        self.docker(&["import", &archive, IMAGE]).map(drop)
+        tool(&["tar", "--mtime=@0", "--sort=name", "-C", &root, "-cf", &archive, "."], None).map(drop)
+    }
+
+    pub fn import_image(&self) -> Result<(), LabError> {
+        self.docker(&["import", &self.directory.join(IMAGE_ARCHIVE).to_string_lossy(), IMAGE]).map(drop)
     }
 }
 

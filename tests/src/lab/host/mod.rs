@@ -160,15 +160,21 @@ impl Host {
     /// Makes the agents that start from now on see a file of this lab instead of `path`, such as one of `/proc`.
     /// Returns the path of the file. The test writes its content.
     pub fn replace_file(&mut self, path: &str, content: &str) -> Result<PathBuf, LabError> {
-        let source = self.directory.join(path.trim_start_matches('/').replace('/', "-"));
+        let source = self.replacement_of(path);
         std::fs::write(&source, content).map_err(LabError::io(format!("write {source:?}")))?;
         self.mounts.push(Mount { option: "--bind", source: source.clone(), at: path.into() });
         Ok(source)
     }
 
+    /// Where the file or directory is that replaces `path`.
+    #[must_use]
+    pub fn replacement_of(&self, path: &str) -> PathBuf {
+        self.directory.join(path.trim_start_matches('/').replace('/', "-"))
+    }
+
     /// Like `replace_file`, for a directory that begins empty.
     pub fn replace_directory(&mut self, path: &str) -> Result<PathBuf, LabError> {
-        let source = self.directory.join(path.trim_start_matches('/').replace('/', "-"));
+        let source = self.replacement_of(path);
         let made = std::fs::create_dir_all(path).and_then(|()| std::fs::create_dir(&source));
         made.map_err(LabError::io(format!("make {source:?}")))?;
         self.mounts.push(Mount { option: "--bind", source: source.clone(), at: path.into() });

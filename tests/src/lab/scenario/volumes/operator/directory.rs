@@ -12,7 +12,7 @@ use std::{fs, thread::sleep, time::Duration};
 pub const SUBJECT: Subject = Subject {
     needs_engines: false,
     begin,
-    trials: super::trials::ALL,
+    trials: super::trials::directory::ALL,
     steps: &[
         ("change the file", change),
         ("add or remove copies", toggle_copies),
@@ -34,14 +34,16 @@ fn begin(desk: &mut Desk<'_>) -> Result<(), LabError> {
 
 /// `data` has the further keys of that section. Returns the file's path.
 fn write_file(desk: &mut Desk<'_>, data: Option<&str>) -> Result<String, LabError> {
-    let text = file_text(desk, "python3", data);
+    let text = file_text(desk, &["python3"], data);
     desk.write("app.toml", &text)
 }
 
-pub fn file_text(desk: &Desk<'_>, interpreter: &str, data: Option<&str>) -> String {
+/// `interpreter` has the first words of the command.
+pub fn file_text(desk: &Desk<'_>, interpreter: &[&str], data: Option<&str>) -> String {
+    let interpreter = interpreter.iter().map(|word| format!("{word:?}")).collect::<Vec<_>>().join(", ");
     let (results, path) = (desk.lab.directory(), desk.lab.disk().join("app"));
     let mut text = format!(
-        "[workload.{}]\nexec.command = [{interpreter:?}, \"-S\", {:?}, {path:?}, {results:?}]\nexec.env.RELEASE = \"{}\"\n",
+        "[workload.{}]\nexec.command = [{interpreter}, \"-S\", {:?}, {path:?}, {results:?}]\nexec.env.RELEASE = \"{}\"\n",
         desk.name,
         results.join("rows.py"),
         desk.release

@@ -52,6 +52,7 @@ fn run(subject: &Subject, report: &mut Report, count: usize) -> Result<(), LabEr
     for first in (0..count).step_by(STEPS_PER_CLUSTER) {
         in_empty_lab(of(HOSTS).on_disk().without_tls(), |lab| {
             lab.give_disks()?;
+            trials::directory::separate_users(lab)?;
             let engines = if subject.needs_engines { Engine::start_on_all(lab)? } else { Vec::new() };
             lab.found()?;
             let mut desk = Desk::new(lab, engines);

@@ -12,7 +12,7 @@ use std::fs;
 pub const SUBJECT: Subject = Subject {
     needs_engines: true,
     begin,
-    trials: &[],
+    trials: super::trials::project::ALL,
     steps: &[
         ("change the file", change),
         ("delete, and apply on any host", delete_and_apply),
@@ -47,20 +47,24 @@ fn compose_file(desk: &Desk<'_>) -> String {
 }
 
 fn write_project(desk: &mut Desk<'_>) -> Result<(), LabError> {
+    write_project_with(desk, "    network_mode: none\n")
+}
+
+/// `ending` has the last keys of the service, and further sections.
+fn write_project_with(desk: &mut Desk<'_>, ending: &str) -> Result<(), LabError> {
     let (results, release, source) = (desk.lab.directory().display(), desk.release, desk.source);
     let text = format!(
         "name: app
+volumes:
+  rows:
 services:
   db:
     image: {IMAGE}
     init: true
-    network_mode: none
     command: [sh, /results/rows.sh]
     labels: [release={release}]
     volumes: ['rows:/volume', './data-{source}:/directory', '{results}:/results']
-volumes:
-  rows:
-"
+{ending}"
     );
     desk.note(&format!("cat >{} <<'END'  # on all hosts\n{text}END", compose_file(desk)));
     (0..HOSTS)
@@ -103,6 +107,14 @@ fn apply(desk: &mut Desk<'_>, newest: Newest) -> Result<(), LabError> {
         done = attempt_apply(desk, &[choice])?;
     }
     if done.code == Some(0) { Ok(()) } else { Err(LabError::Failed("the project was refused".to_owned())) }
+}
+
+/// Applies the project with another ending of its file, and waits for the update.
+pub fn update(desk: &mut Desk<'_>, ending: &str) -> Result<(), LabError> {
+    write_project_with(desk, ending)?;
+    apply(desk, Newest::InWorkload)?;
+    let is_done = attempt_apply(desk, &["--wait"])?.code == Some(0);
+    if is_done { Ok(()) } else { Err(LabError::Failed("the update has failed".to_owned())) }
 }
 
 fn change(desk: &mut Desk<'_>) -> Result<(), LabError> {

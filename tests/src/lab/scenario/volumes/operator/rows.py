@@ -2,10 +2,11 @@
 
 RESULTS is outside of the volume. Its file `confirmed` gets each row after the sync. If a confirmed row is missing at a start,
 the service describes that in `lost`. The file `order` says `write`, `pause` or `ruin`, and `state` has the answer.
-A start hangs while the file `hang` exists.
+A start hangs while the file `hang` exists. The service listens on the port in ROWS_PORT, if that is set.
 """
 
 import os
+import socket
 import sys
 import time
 from pathlib import Path
@@ -15,6 +16,8 @@ APPEND = os.O_WRONLY | os.O_CREAT | os.O_APPEND
 
 while (RESULTS / "hang").exists():
     time.sleep(0.1)
+if "ROWS_PORT" in os.environ:
+    listener = socket.create_server(("", int(os.environ["ROWS_PORT"])))
 DATA.mkdir(exist_ok=True)
 rows, confirmed = os.open(DATA / "rows", APPEND), os.open(RESULTS / "confirmed", APPEND)
 directory = os.open(DATA, os.O_RDONLY)
