@@ -81,6 +81,8 @@ pub const SECRETS_MAX: usize = 1_000;
 pub const SECRETS_BYTES: usize = 4 << 20;
 /// The earlier values of one secret that are kept for services. Beyond that, the oldest one is dropped with an event.
 pub const EARLIER_VALUES_MAX: usize = 3;
+/// How long an instance must serve after its start with a new value of a secret, before the earlier value is dropped.
+pub const SECRET_PROBATION_MS: u64 = 60_000;
 
 /// One file whose content is in the ledger. A larger one is refused.
 pub const FILE_BYTES: usize = 256 << 10;

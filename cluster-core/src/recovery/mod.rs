@@ -130,7 +130,7 @@ enum Wait {
     Unhealthy(u64, WallTime),
     /// A replaced instance without health checks runs since then.
     Healthy(Generation),
-    /// An instance without health checks has run with new values of secrets since this time.
+    /// An instance has served with new values of secrets since this time.
     Trial(Generation, WallTime),
     /// This host, which has the newest data of an instance, was lost at this time.
     Host(NodeId, WallTime),

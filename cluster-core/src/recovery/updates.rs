@@ -14,6 +14,7 @@ use crate::{
         Action, Body, Cause, FailedUpdate, InstanceState, Ledger, Mark, Placement, Preparation, Readiness,
         SecretChange, Slot, Update, Workload,
     },
+    limits::SECRET_PROBATION_MS,
     text::{
         Text, ToText,
         catalogue::{files, general, instances, records},
@@ -79,19 +80,16 @@ impl Round<'_, '_> {
         }
     }
 
-    /// Records that a service has accepted new values of its secrets, once an instance serves with them.
+    /// Records that a service has accepted or proven new values of its secrets, once an instance serves with them.
     pub(super) fn decide_rotations(&mut self) {
         let ledger = self.view.ledger;
         for (name, workload) in ledger.workloads.marked(Mark::Rotating) {
-            let on_trial =
-                workload.placed().filter(|placed| !ledger.values_on_trial(workload, placed).is_empty());
-            let serving =
-                on_trial.filter_map(|placed| Some((placed, placed.serves_since(workload.spec_of(placed))?)));
-            let Some((placement, serves_since)) = serving.min_by_key(|(_, since)| *since) else { continue };
-            let generation = placement.generation;
-            if !workload.spec_of(placement).checks.is_empty()
-                || self.has_lasted(Wait::Trial(generation, serves_since), serves_since, SETTLED_AFTER)
-            {
+            let serving = workload.placed().filter_map(|placed| {
+                let needed = time_to_confirm_values(ledger, workload, placed)?;
+                Some((needed, placed.serves_since(workload.spec_of(placed))?, placed.generation))
+            });
+            let Some((needed, serves_since, generation)) = serving.min() else { continue };
+            if self.has_lasted(Wait::Trial(generation, serves_since), serves_since, needed) {
                 let change = SecretChange::Accepted { workload: name.to_owned(), generation, serves_since };
                 self.propose(Key::AcceptSecrets(name.to_owned(), generation), Body::SecretChanged(change));
             }
@@ -143,6 +141,16 @@ impl Round<'_, '_> {
             || !spec.checks.is_empty()
             || self.has_lasted(Wait::Healthy(placement.generation), since, SETTLED_AFTER)
     }
+}
+
+/// How long the instance must serve to end the trial or the probation of a secret's value. `None` if it can end neither.
+fn time_to_confirm_values(ledger: &Ledger, workload: &Workload, placement: &Placement) -> Option<Duration> {
+    if !ledger.values_on_trial(workload, placement).is_empty() {
+        let has_checks = !workload.spec_of(placement).checks.is_empty();
+        return Some(if has_checks { Duration::ZERO } else { SETTLED_AFTER });
+    }
+    let is_proving = !ledger.values_being_proven(workload, placement).is_empty();
+    is_proving.then_some(Duration::from_millis(SECRET_PROBATION_MS))
 }
 
 /// Whether a change, a restart or a reload is still to reach the instance.

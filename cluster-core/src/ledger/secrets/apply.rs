@@ -37,7 +37,7 @@ impl Ledger {
             }
             SecretChange::Deleted { name } => self.delete_secret(entry, name)?,
             SecretChange::Accepted { workload, generation, serves_since } => {
-                self.accept_new_values(workload, *generation, *serves_since)?;
+                self.accept_new_values(workload, *generation, *serves_since, entry.now)?;
             }
         }
         self.forget_earlier_values(entry);

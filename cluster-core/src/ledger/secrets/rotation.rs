@@ -21,6 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// When a secret is set again, an instance without checks must have run this long for its value to be the last good one.
 const RAN_BEFORE_NEXT_VALUE_MS: u64 = 1_000;
+/// A value on probation is refused at this restart of an instance. A single exit says little about it.
+const RESTARTS_ON_PROBATION: u32 = 2;
 
 impl Workload {
     #[must_use]
@@ -73,7 +75,9 @@ impl Ledger {
             .collect();
         for (user, is_accepted) in users {
             let Some(workload) = self.workloads.get_mut(&user) else { continue };
-            let last_good = &mut workload.rotation.get_or_insert_default().last_good;
+            let rotation = workload.rotation.get_or_insert_default();
+            rotation.on_probation.remove(name);
+            let last_good = &mut rotation.last_good;
             if is_accepted || !last_good.contains_key(name) {
                 last_good.insert(name.to_owned(), present.version);
             }
@@ -160,7 +164,9 @@ impl Ledger {
     /// Records the refusal, and spares the instances that the new values haven't reached.
     pub(in crate::ledger) fn refuse_new_values(&mut self, entry: &Entry<'_>, name: &str, reason: &Text) {
         let Some(workload) = self.workloads.get_mut(name) else { return };
-        let Some(rotation) = &mut workload.rotation else { return };
+        let Some(rotation) = workload.rotation.as_mut().filter(|found| !found.last_good.is_empty()) else {
+            return;
+        };
         let refusal = Refusal {
             reason: reason.clipped(SENTENCE_BYTES),
             starts_with_last_good: workload.spec.update.rollback,
@@ -189,6 +195,11 @@ impl Ledger {
         else {
             return;
         };
+        let is_first_exit =
+            matches!(report, Report::Restarting { restarts, .. } if *restarts < RESTARTS_ON_PROBATION);
+        if !is_first_exit {
+            self.fail_probation(reported);
+        }
         let name = reported.workload;
         let Some(workload) = self.workloads.get(name).filter(|found| found.rotation.is_some()) else {
             return;
@@ -216,6 +227,7 @@ impl Ledger {
         name: &str,
         generation: Generation,
         since: WallTime,
+        now: WallTime,
     ) -> Checked {
         let workload = self.workloads.get(name).ok_or_else(|| stale("the acceptance"))?;
         let still_serves = |placed: &&Placement| {
@@ -223,16 +235,27 @@ impl Ledger {
         };
         let placement = workload.placed().find(still_serves).ok_or_else(|| stale("the acceptance"))?;
         let accepted = self.values_on_trial(workload, placement);
-        if accepted.is_empty() {
+        let mut proven = self.proven_values(workload, placement, now);
+        if accepted.is_empty() && proven.is_empty() {
             return Err(stale("the acceptance"));
         }
-        self.resume_rotation(name);
-        let Some(workload) = self.workloads.get_mut(name) else { return Ok(()) };
-        if let Some(rotation) = &mut workload.rotation {
-            rotation.last_good.retain(|secret, _| !accepted.contains(secret));
-            rotation.ordered.retain(|secret| !accepted.contains(secret));
+        proven.extend(
+            accepted.iter().filter(|secret| !self.needs_probation(workload, placement, secret)).cloned(),
+        );
+        if !accepted.is_empty() {
+            self.resume_rotation(name);
         }
-        workload.rotation.take_if(|rotation| rotation.last_good.is_empty());
+        let Some(workload) = self.workloads.get_mut(name) else { return Ok(()) };
+        if let Some(rotation) = workload.rotation.as_deref_mut() {
+            for secret in &accepted {
+                rotation.on_probation.extend(rotation.last_good.remove_entry(secret));
+                rotation.ordered.remove(secret);
+            }
+            rotation.on_probation.retain(|secret, _| !proven.contains(secret));
+        }
+        workload
+            .rotation
+            .take_if(|rotation| rotation.last_good.is_empty() && rotation.on_probation.is_empty());
         Ok(())
     }
 
@@ -248,7 +271,7 @@ impl Ledger {
         let mut needed: BTreeMap<&str, BTreeSet<u64>> = BTreeMap::new();
         for rotation in self.workloads.marked(Mark::Rotating).filter_map(|(_, found)| found.rotation.as_ref())
         {
-            for (name, version) in &rotation.last_good {
+            for (name, version) in rotation.last_good.iter().chain(&rotation.on_probation) {
                 needed.entry(name).or_default().insert(*version);
             }
         }

@@ -53,7 +53,7 @@ impl StoredSecret {
     }
 }
 
-/// Secrets of a service have new values, with which none of its instances has served yet.
+/// Secrets of a service have new values, which it hasn't accepted or proven yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rotation {
     /// For each of these secrets, the version in `StoredSecret::earlier` that the service had before.
@@ -61,6 +61,9 @@ pub struct Rotation {
     /// Those for which an operator has ordered a reload or a restart.
     pub ordered: BTreeSet<String>,
     pub refusal: Option<Refusal>,
+    /// As `last_good`, for accepted values with which a start may still fail. See probation.rs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub on_probation: BTreeMap<String, u64>,
 }
 
 /// A check, a reload or an instance has failed with the new values.
@@ -106,7 +109,7 @@ pub enum SecretChange {
     Deleted {
         name: String,
     },
-    /// This instance has served with new values, so its workload no longer needs the earlier ones. Feature level 5.
+    /// This instance has served with new values, which ends their trial or their probation. Feature level 5.
     Accepted {
         workload: String,
         generation: Generation,

@@ -45,7 +45,7 @@ pub enum Mark {
     FailingCheck,
     /// It stays with the directory that its volume has given back.
     Directory,
-    /// It hasn't accepted the new value of a secret yet.
+    /// It hasn't accepted or proven the new value of a secret yet.
     Rotating,
 }
 

@@ -157,7 +157,9 @@ fn web() -> WorkloadSpec {
 
 #[test]
 fn the_last_good_value_outlasts_refused_ones_until_one_is_accepted() {
-    let mut play = running_at(5, web());
+    let mut checked = web();
+    checked.reload.as_mut().unwrap().check = vec!["/bin/check".into()];
+    let mut play = running_at(5, checked);
     let good = newest(&play);
     for _ in 0..5 {
         set(&mut play, KEY, true);
@@ -192,16 +194,52 @@ fn failing_starts_alternate_between_the_new_and_the_last_good_value() {
         assert_eq!(kept.is_preferred, uses_last_good);
         let through = if uses_last_good { kept.through } else { newest(&play) };
         play.report("app", 0, Report::SecretsLoaded { through });
-        let exited = Report::Restarting {
-            exit: Exit::Code(1),
-            restart_in_ms: 500,
-            restarts,
-            detail: "wrong password".into(),
-            lease_ended: false,
-            ended_at: None,
-        };
-        play.report("app", 0, exited);
+        play.report("app", 0, exited(restarts));
     }
+}
+
+fn exited(restarts: u32) -> Report {
+    Report::Restarting {
+        exit: Exit::Code(1),
+        restart_in_ms: 500,
+        restarts,
+        detail: "wrong password".into(),
+        lease_ended: false,
+        ended_at: None,
+    }
+}
+
+#[test]
+fn a_value_that_was_reloaded_without_a_check_is_refused_when_starts_fail() {
+    let mut play = running_at(5, web());
+    let good = newest(&play);
+    set(&mut play, KEY, true);
+    let through = newest(&play);
+    assert_eq!([(); 3].map(|()| finish(&mut play, Ok(through))), [0, 1, 2].map(Some));
+    play.run(120_000);
+    for restarts in [1, 2] {
+        assert_eq!(last_good(&play, "web"), None);
+        play.report("web", 0, Report::SecretsLoaded { through });
+        play.report("web", 0, exited(restarts));
+    }
+    let kept = last_good(&play, "web").unwrap();
+    assert_eq!((kept.versions["db"], kept.is_preferred), (good, true));
+    play.report("web", 0, Report::SecretsLoaded { through: kept.through });
+    play.run(10_000);
+    assert_eq!(last_good(&play, "web"), Some(kept), "the other replicas don't accept the value again");
+}
+
+#[test]
+fn the_earlier_value_is_dropped_a_minute_after_a_start_with_the_new_one() {
+    let mut play = running_at(5, app());
+    set(&mut play, KEY, false);
+    let through = newest(&play);
+    play.report("app", 0, Report::SecretsLoaded { through });
+    play.run(20_000);
+    assert_eq!(play.ledger.secrets.values["db"].earlier.len(), 1);
+    play.run(60_000);
+    assert_eq!(play.ledger.workloads["app"].rotation, None);
+    assert!(play.ledger.secrets.values["db"].earlier.is_empty());
 }
 
 #[test]

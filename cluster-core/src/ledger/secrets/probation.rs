@@ -1,0 +1,84 @@
+//! Keeps the earlier value of an accepted secret until the service is known to start with the new one.
+//!
+//! Passing health checks don't prove that. After a signal, nginx ignores an invalid file and keeps serving. An application
+//! may open its port, and exit at its first login to a database.
+
+use crate::{
+    ledger::{Ledger, Placement, Workload, instances::apply::ReportedInstance},
+    limits::SECRET_PROBATION_MS,
+    time::WallTime,
+};
+
+impl Workload {
+    fn secrets_on_probation(&self) -> impl Iterator<Item = &str> {
+        self.rotation.iter().flat_map(|rotation| rotation.on_probation.keys()).map(String::as_str)
+    }
+}
+
+impl Ledger {
+    /// A reload changes only `in_files`, so `in_variables` tells which values the instance had at its start.
+    fn has_started_with(&self, workload: &Workload, placement: &Placement, name: &str) -> bool {
+        let secret = self.secrets.values.get(name);
+        secret.is_some_and(|secret| placement.secrets.in_variables >= secret.version)
+            && workload.spec_of(placement).loaded_secrets().any(|used| used == name)
+    }
+
+    /// Whether a value that this instance accepts needs a probation. One that was checked for a reload doesn't.
+    pub(super) fn needs_probation(&self, workload: &Workload, placement: &Placement, name: &str) -> bool {
+        let spec = workload.spec_of(placement);
+        let is_checked = spec.reload.as_ref().is_some_and(|reload| !reload.check.is_empty());
+        self.has_started_with(workload, placement, name)
+            || (!is_checked && spec.loaded_secrets().any(|used| used == name))
+    }
+
+    /// The secrets whose probation is over once this instance has served for `SECRET_PROBATION_MS`.
+    #[must_use]
+    pub fn values_being_proven(&self, workload: &Workload, placement: &Placement) -> Vec<String> {
+        let is_being_proven = |name: &&str| {
+            self.has_started_with(workload, placement, name)
+                || workload.spec.loaded_secrets().all(|used| used != *name)
+        };
+        workload.secrets_on_probation().filter(is_being_proven).map(str::to_owned).collect()
+    }
+
+    pub(super) fn proven_values(
+        &self,
+        workload: &Workload,
+        placement: &Placement,
+        now: WallTime,
+    ) -> Vec<String> {
+        match placement.serves_since(workload.spec_of(placement)) {
+            Some(since) if now.since_ms(since) >= SECRET_PROBATION_MS => {
+                self.values_being_proven(workload, placement)
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// Withdraws the acceptance of the values on probation with which this instance keeps failing.
+    pub(super) fn fail_probation(&mut self, reported: ReportedInstance<'_>) {
+        let Some(workload) = self.workloads.get(reported.workload) else { return };
+        let placement = workload.slots.get(&reported.index).and_then(|slot| slot.placement.as_ref());
+        let Some(placement) = placement.filter(|placed| placed.evicted.is_none()) else { return };
+        // Another version of the workload is the more likely cause, and is rolled back first.
+        let is_updated =
+            workload.update.is_some() && workload.good_version != 0 && workload.rolled_back.is_none();
+        if is_updated || workload.is_outdated(placement) {
+            return;
+        }
+        let failed: Vec<(String, u64)> = workload
+            .secrets_on_probation()
+            .filter(|name| self.has_started_with(workload, placement, name))
+            .map(|name| (name.to_owned(), self.secrets.values[name].version))
+            .collect();
+        for (name, version) in failed {
+            let Some(workload) = self.workloads.get_mut(reported.workload) else { return };
+            let Some(rotation) = workload.rotation.as_deref_mut() else { return };
+            rotation.last_good.extend(rotation.on_probation.remove_entry(&name));
+            // Instances that were only reloaded may have ignored the value, and must not accept it again.
+            for reloaded in workload.placed_mut().filter(|placed| placed.secrets.in_variables < version) {
+                reloaded.secrets.in_files = reloaded.secrets.in_files.min(version - 1);
+            }
+        }
+    }
+}
