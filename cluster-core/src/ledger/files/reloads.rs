@@ -4,7 +4,7 @@ use super::state::{Reload, ReloadSpec};
 use crate::{
     ids::Generation,
     ledger::{
-        EventType, Ledger, Placement, RejectionReason, Reply, WorkloadSpec,
+        EventType, Feature, Ledger, Placement, RejectionReason, Reply, WorkloadSpec,
         apply::{Entry, Outcome, reject},
         databases::roles::stale,
         instances::apply::ReportedInstance,
@@ -59,6 +59,11 @@ impl Ledger {
         }
         ensure(workload.spec.reload_method().is_some(), || files::NO_RELOAD.with(&[&name]))?;
         workload.placed_mut().for_each(|placement| placement.reload = Some(Reload::Wanted));
+        if self.has(Feature::LastGoodSecrets) {
+            for away in self.away.get_mut(name).into_iter().flatten() {
+                away.placement.reload = Some(Reload::Wanted);
+            }
+        }
         self.resume_rotation(name);
         self.operator_event(entry, name, files::RELOAD_ORDERED.with(&[&name]));
         Ok(Reply::Done)

@@ -268,6 +268,21 @@ fn an_instance_that_was_away_gets_the_new_value_when_it_returns() {
 }
 
 #[test]
+fn an_order_to_reload_reaches_an_instance_that_was_away() {
+    let daemon = WorkloadSpec::new("web", Kind::Daemon, &["/bin/web"]);
+    let mut play = running_at(5, WorkloadSpec { files: web().files, reload: web().reload, ..daemon });
+    play.declare(&["n3"]);
+    play.run(5_000);
+    set(&mut play, KEY, false);
+    play.commit(Body::WorkloadReloaded { name: "web".into() });
+    let version = newest(&play);
+    assert_eq!([(); 3].map(|()| finish(&mut play, Ok(version)).is_some()), [true, true, false]);
+    play.return_after_cut("n3");
+    let index = finish(&mut play, Ok(version)).unwrap();
+    assert_eq!(play.where_is("web", index), "n3");
+}
+
+#[test]
 fn a_restored_ledger_has_the_last_good_value() {
     let mut saved = running_at(5, web());
     set(&mut saved, KEY, true);
