@@ -36,7 +36,7 @@ templates! {
     4525 REFUSED_SUMMARY "{0} has refused the new value of a secret"
     4526 REFUSED_ADVICE "{0}. The last good value is kept for restarts and failovers. Fix the cause, then \
         run `holdfast secret set NAME --restart`."
-    4527 KEY_MISMATCH "the certificate in secret {0} doesn't match the private key in secret {1}; both are \
+    4527 KEY_MISMATCH "the certificate in {0} doesn't match the private key in {1}; both are \
         installed together once they match"
     4528 OLDEST_VALUE_DROPPED "the oldest value of secret {0} was dropped, because at most {1} earlier \
         values are kept"

@@ -2,7 +2,7 @@
 
 use super::{Installation, key_pairs};
 use cluster_core::{
-    ledger::{Secret, WorkloadSpec},
+    ledger::{FileSource, Secret, WorkloadSpec},
     text::Text,
 };
 use holdfast_secrets::{Values, earlier_name};
@@ -28,8 +28,10 @@ impl Installation {
         };
         let Some(last_good) = &self.provision.last_good else { return vec![newest] };
         let Some(values) = self.values.with_earlier(&last_good.versions) else { return vec![newest] };
-        newest.mismatch =
-            key_pairs::find_mismatch(&contents(&self.spec, &values), &contents(&self.spec, &self.values));
+        let (old, new) = (contents(&self.spec, &values), contents(&self.spec, &self.values));
+        newest.mismatch = key_pairs::find_mismatch(&old, &new);
+        // An update may have brought the certificate for a key that was refused.
+        let is_preferred = last_good.is_preferred && key_pairs::find_mismatch(&new, &old).is_none();
         let mut installation = Self { values: Arc::new(values), ..self.clone() };
         installation.spec.exec.secrets = variables_with(&self.spec, &last_good.versions);
         let earlier = Candidate {
@@ -38,12 +40,22 @@ impl Installation {
             secrets_through: last_good.through,
             mismatch: None,
         };
-        if last_good.is_preferred { vec![earlier, newest] } else { vec![newest, earlier] }
+        if is_preferred { vec![earlier, newest] } else { vec![newest, earlier] }
+    }
+
+    /// Describes a certificate and a key that match in the running version, but not in this one.
+    pub(super) fn mismatch_since(&self, running: &WorkloadSpec) -> Option<Text> {
+        key_pairs::find_mismatch(&contents(running, &self.values), &contents(&self.spec, &self.values))
     }
 }
 
 fn contents<'a>(spec: &'a WorkloadSpec, values: &'a Values) -> key_pairs::Contents<'a> {
-    spec.loaded_secrets().filter_map(|name| Some((name, &values.get(name).ok()?[..]))).collect()
+    let secrets = spec.loaded_secrets().filter_map(|name| Some((name, &values.get(name).ok()?[..])));
+    let plain_files = spec.files.iter().filter_map(|(path, file)| match &file.source {
+        FileSource::Content(content) => Some((path.as_str(), &content[..])),
+        FileSource::Substituted { .. } | FileSource::Secret(_) | FileSource::Download { .. } => None,
+    });
+    secrets.chain(plain_files).collect()
 }
 
 /// The workload's secret variables, with these earlier versions in the place of the newest.

@@ -1,6 +1,6 @@
 //! Notices that only one of a certificate and its private key has changed.
 //!
-//! Two secrets are a pair if their last good values match. So a workload needn't declare pairs, and unrelated keys and
+//! Two secrets or files are a pair if their last good values match. So a workload needn't declare pairs, and unrelated keys and
 //! certificates hold nothing up.
 
 use cluster_core::text::{Text, catalogue::secrets};
@@ -10,14 +10,15 @@ use rustls::{
 };
 use std::collections::BTreeMap;
 
-/// The values of a workload's secrets, by name.
+/// The values of a workload's secrets by name, and the contents of its plain files by path.
 pub type Contents<'a> = BTreeMap<&'a str, &'a [u8]>;
 
 /// Describes the first key that had a certificate, and has none now.
 pub fn find_mismatch(last_good: &Contents<'_>, newest: &Contents<'_>) -> Option<Text> {
     last_good.iter().find_map(|(key, value)| {
         let certificate = certificate_of(&public_key(value)?, last_good)?;
-        let is_unmatched = certificate_of(&public_key(newest.get(key)?)?, newest).is_none();
+        let is_unmatched = newest.contains_key(certificate)
+            && certificate_of(&public_key(newest.get(key)?)?, newest).is_none();
         is_unmatched.then(|| secrets::KEY_MISMATCH.with(&[&certificate, key]))
     })
 }
@@ -28,7 +29,7 @@ fn public_key(pem: &[u8]) -> Option<Vec<u8>> {
     key.public_key().map(|info| info.to_vec())
 }
 
-/// The secret with a certificate for this key. Each version of X.509 contains the SubjectPublicKeyInfo byte for byte.
+/// The secret or file with a certificate for this key. Each version of X.509 contains the SubjectPublicKeyInfo byte for byte.
 fn certificate_of<'a>(public_key: &[u8], contents: &Contents<'a>) -> Option<&'a str> {
     let has_key = |pem: &[u8]| {
         let mut certificates = CertificateDer::pem_slice_iter(pem).map_while(Result::ok);
@@ -58,6 +59,8 @@ mod tests {
         assert!(find_mismatch(&good, &contents(&old, &new_key)).is_some());
         assert!(find_mismatch(&good, &contents("truncated", &old_key)).is_some());
         assert_eq!(find_mismatch(&good, &contents(&new, &new_key)), None);
+        let only_key = Contents::from([("key", old_key.as_bytes())]);
+        assert_eq!(find_mismatch(&good, &only_key), None, "the workload no longer lists the certificate");
         assert_eq!(
             find_mismatch(&contents(&old, &new_key), &contents(&new, &old_key)),
             None,

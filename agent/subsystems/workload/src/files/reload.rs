@@ -54,6 +54,7 @@ impl Installation {
         }
         let mut first_error = None;
         for Candidate { installation, secrets_through, mismatch, .. } in candidates {
+            let mismatch = mismatch.or_else(|| installation.mismatch_since(&running));
             let reloading = Reloading {
                 new: installation,
                 running: running.clone(),
