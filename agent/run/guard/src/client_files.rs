@@ -7,6 +7,7 @@ use cluster_core::{
     ids::InstanceId,
     ledger::{RecoverySpec, ServiceStatus, StopSignal},
     text::{Text, WithIds},
+    time::WallTime,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{
@@ -25,6 +26,7 @@ const STOP: &str = "stop.json";
 const STATUS: &str = "status.json";
 const MESSAGE: &str = "message.json";
 const MAINTENANCE: &str = "maintenance";
+const UNIT_RUN: &str = "unit-run.json";
 const COUNTS: &str = "readiness-counts";
 const SERVICES: &str = "services.json";
 const UPDATE_ORDER: &str = "update-order.json";
@@ -68,6 +70,19 @@ pub enum Readiness {
     Starting,
     Ready,
     Unhealthy,
+}
+
+/// A package or an operator can stop and start a unit while its instance continues. Health checks follow that.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UnitRun {
+    /// The run with which the instance began.
+    #[default]
+    First,
+    /// The unit is stopping, stopped, or starting again. A probe could activate it through its socket.
+    Interrupted,
+    /// The unit became active again at this time, by the host's clock.
+    RestartedAt(WallTime),
 }
 
 /// How the client of a Compose project has carried out an order to update.
@@ -156,6 +171,16 @@ impl ClientFiles {
     #[must_use]
     pub fn is_in_maintenance(&self) -> bool {
         self.read(MAINTENANCE).unwrap_or_default()
+    }
+
+    /// Written by the client of a unit.
+    pub fn write_unit_run(&self, run: UnitRun) -> io::Result<()> {
+        self.write(UNIT_RUN, &run)
+    }
+
+    #[must_use]
+    pub fn unit_run(&self) -> UnitRun {
+        self.read(UNIT_RUN).unwrap_or_default()
     }
 
     /// Written by the client of a Compose project.

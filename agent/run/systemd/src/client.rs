@@ -22,7 +22,8 @@ use cluster_core::text::{
     catalogue::{checks, maintenance, starts},
 };
 use futures::FutureExt as _;
-use holdfast_guard::client_files::{Readiness, Status, StatusWriter};
+use holdfast_common::clock;
+use holdfast_guard::client_files::{ClientFiles, Readiness, Status, StatusWriter, UnitRun};
 use std::{
     process::ExitCode,
     time::{Duration, Instant},
@@ -208,12 +209,20 @@ async fn stop_unit(
 /// What the agent is told about the unit.
 struct UnitStatus {
     writer: StatusWriter,
+    files: Option<ClientFiles>,
     of_unit: UnitStop,
+    /// `None` until the unit is active for the first time.
+    run: Option<UnitRun>,
 }
 
 impl UnitStatus {
     fn new(settings: &Settings, of_unit: &UnitStop) -> Self {
-        let mut status = Self { writer: StatusWriter::new(settings.files.clone()), of_unit: of_unit.clone() };
+        let mut status = Self {
+            writer: StatusWriter::new(settings.files.clone()),
+            files: settings.files.clone(),
+            of_unit: of_unit.clone(),
+            run: None,
+        };
         status.write(Readiness::Starting, waits_for(&settings.unit));
         status
     }
@@ -229,7 +238,24 @@ impl UnitStatus {
 
     fn write(&mut self, readiness: Readiness, output: Text) {
         let stop_timeout_ms = u64::try_from(self.of_unit.limit().as_millis()).ok();
-        self.writer.set(&Status { readiness, output, stop_timeout_ms });
+        let status = Status { readiness, output, stop_timeout_ms };
+        // The checks of an interrupted unit fail, so the agent must never find it both interrupted and ready.
+        if readiness == Readiness::Ready {
+            match self.run {
+                None => self.write_run(UnitRun::First),
+                Some(UnitRun::Interrupted) => self.write_run(UnitRun::RestartedAt(clock::host_wall())),
+                Some(UnitRun::First | UnitRun::RestartedAt(_)) => {}
+            }
+            self.writer.set(&status);
+        } else if self.writer.set(&status) && self.run.is_some() {
+            self.write_run(UnitRun::Interrupted);
+        }
+    }
+
+    fn write_run(&mut self, run: UnitRun) {
+        if self.files.as_ref().is_none_or(|files| files.write_unit_run(run).is_ok()) {
+            self.run = Some(run);
+        }
     }
 }
 

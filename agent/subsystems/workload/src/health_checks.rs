@@ -13,7 +13,10 @@ use cluster_core::{
     time::WallTime,
 };
 use holdfast_common::clock;
-use holdfast_guard::guard::check::Answer;
+use holdfast_guard::{
+    client_files::{ClientFiles, UnitRun},
+    guard::check::Answer,
+};
 use holdfast_notify::network::http::shown;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -139,7 +142,7 @@ impl HealthChecks {
 async fn follow(
     prober: Arc<CheckProber>,
     instance: InstanceId,
-    age: Duration,
+    mut age: Duration,
     check: CheckSpec,
     mut exec: ExecCheck,
     results: mpsc::Sender<Checked>,
@@ -148,7 +151,9 @@ async fn follow(
     let interval = Duration::from_millis(check.interval_ms);
     let limit = Duration::from_millis(check.timeout_ms);
     let mut judge = Judge::new(&check, clock::raw(), age);
-    let (begun, mut is_shown) = (Instant::now(), false);
+    let files = ClientFiles::of(instance);
+    let mut judged_run = UnitRun::First;
+    let (mut begun, mut is_shown) = (Instant::now(), false);
     let (mut next, mut passed_at) = (begun, None);
     loop {
         let pause = if judge.is_starting(clock::raw()) { interval.min(START_PAUSE) } else { interval };
@@ -156,8 +161,20 @@ async fn follow(
         next = (next + pause).max(Instant::now());
         sleep_until(next).await;
         let asked = Instant::now();
+        let run = files.unit_run();
+        if let UnitRun::RestartedAt(at) = run
+            && run != judged_run
+        {
+            // The first start after an upgrade is often the slowest, so it gets a start period of its own.
+            judged_run = run;
+            age = Duration::from_millis(clock::host_wall().since_ms(at));
+            judge = Judge::new(&check, clock::raw(), age);
+            begun = asked;
+            is_shown = false;
+        }
         let is_young = age + begun.elapsed() < Duration::from_millis(check.start_period_ms);
         let outcome = match &check.probe {
+            _ if run == UnitRun::Interrupted => Err(why_interrupted(&files)),
             Probe::Exec(command) => match exec.run(command, limit, is_young).await {
                 Answer::Passed(said) => Ok(said.filtered(shown)),
                 Answer::Failed(why) | Answer::NotRun(why) => Err(why.filtered(shown)),
@@ -181,6 +198,12 @@ async fn follow(
             return; // The agent is stopping.
         }
     }
+}
+
+fn why_interrupted(files: &ClientFiles) -> Text {
+    let mut why = files.status().unwrap_or_default().output;
+    files.restore_ids(&mut why);
+    why
 }
 
 #[cfg(test)]

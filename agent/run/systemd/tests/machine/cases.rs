@@ -8,7 +8,7 @@ mod unit_settings;
 use cluster_core::ids::LeaseEpoch;
 use holdfast_common::clock;
 use holdfast_guard::{
-    client_files::ClientFiles,
+    client_files::{ClientFiles, Readiness, UnitRun},
     page::{DeadlinePage, deadline_in},
 };
 use holdfast_systemd::{
@@ -61,6 +61,7 @@ pub const ALL: &[(&str, fn())] = &[
     ("no_restart_after_a_crash", no_restart_after_a_crash),
     ("no_start_after_the_lease_ended", no_start_after_the_lease_ended),
     ("no_start_after_the_lease_ended_during_one", no_start_after_the_lease_ended_during_one),
+    ("checks_are_told_of_a_stop_and_a_new_start", checks_are_told_of_a_stop_and_a_new_start),
     ("a_restart_by_hand_is_followed", a_restart_by_hand_is_followed),
     ("a_unit_started_without_holdfast_is_stopped_first", a_unit_started_without_holdfast_is_stopped_first),
     ("a_unit_that_runs_is_taken_over_without_a_restart", a_unit_that_runs_is_taken_over_without_a_restart),
@@ -322,6 +323,23 @@ fn no_start_after_the_lease_ended_during_one() {
     let (code, output) = client.end();
     assert_eq!(code, Some(1), "{output}");
     assert!(!Path::new("/run/slow-has-started").exists(), "{output}");
+}
+
+fn checks_are_told_of_a_stop_and_a_new_start() {
+    let unit = "upgraded.service";
+    write_unit(unit, "[Service]\nExecStart=sleep 1000\n");
+    let lease = Lease::new(unit);
+    let files = lease.files();
+    files.set_maintenance(true).unwrap();
+    let client = Client::start(&lease);
+    await_(|| files.status().is_some_and(|status| status.readiness == Readiness::Ready));
+    assert_eq!(files.unit_run(), UnitRun::First);
+    systemctl(&["stop", unit]);
+    await_(|| files.unit_run() == UnitRun::Interrupted);
+    systemctl(&["start", unit]);
+    await_(|| matches!(files.unit_run(), UnitRun::RestartedAt(_)));
+    let (code, output) = client.stop();
+    assert_eq!(code, Some(0), "{output}");
 }
 
 fn a_restart_by_hand_is_followed() {
