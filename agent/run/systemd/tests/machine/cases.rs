@@ -6,7 +6,7 @@ mod triggers;
 mod unit_settings;
 
 use cluster_core::ids::LeaseEpoch;
-use holdfast_common::clock;
+use holdfast_common::{clock, service};
 use holdfast_guard::{
     client_files::{ClientFiles, Readiness, UnitRun},
     page::{DeadlinePage, deadline_in},
@@ -17,6 +17,7 @@ use holdfast_systemd::{
 };
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
+    collections::BTreeMap,
     fs,
     io::{Read as _, Write as _},
     os::unix::net::UnixStream,
@@ -62,6 +63,7 @@ pub const ALL: &[(&str, fn())] = &[
     ("no_start_after_the_lease_ended", no_start_after_the_lease_ended),
     ("no_start_after_the_lease_ended_during_one", no_start_after_the_lease_ended_during_one),
     ("checks_are_told_of_a_stop_and_a_new_start", checks_are_told_of_a_stop_and_a_new_start),
+    ("systemctl_works_as_a_job_calls_it", systemctl_works_as_a_job_calls_it),
     ("a_restart_by_hand_is_followed", a_restart_by_hand_is_followed),
     ("a_unit_started_without_holdfast_is_stopped_first", a_unit_started_without_holdfast_is_stopped_first),
     ("a_unit_that_runs_is_taken_over_without_a_restart", a_unit_that_runs_is_taken_over_without_a_restart),
@@ -340,6 +342,19 @@ fn checks_are_told_of_a_stop_and_a_new_start() {
     await_(|| matches!(files.unit_run(), UnitRun::RestartedAt(_)));
     let (code, output) = client.stop();
     assert_eq!(code, Some(0), "{output}");
+}
+
+/// A job has the variables of a service, and a PID namespace of its own.
+fn systemctl_works_as_a_job_calls_it() {
+    let unit = "called.service";
+    write_unit(unit, "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=true\n");
+    let output = Command::new("unshare")
+        .args(["--pid", "--fork", "systemctl", "start", unit])
+        .env_clear()
+        .envs(service::environment(None, &BTreeMap::new()))
+        .output()
+        .unwrap();
+    assert_eq!(state(unit), "active", "{output:?}");
 }
 
 fn a_restart_by_hand_is_followed() {
