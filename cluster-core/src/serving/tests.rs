@@ -57,6 +57,21 @@ fn each_hanging_start_is_one_failure_with_one_alert_and_is_not_killed() {
 }
 
 #[test]
+fn a_restart_that_fails_its_check_is_downtime_only_since_that_restart() {
+    let mut play = hanging();
+    let restarted_at = play.ledger.clock;
+    play.run(20_000);
+    let check = READY_CHECK.to_owned();
+    let output = "unhealthy".into();
+    play.report(
+        "db",
+        0,
+        Report::Checked { check, passing: false, output, starting: false, passed_ms_ago: None },
+    );
+    assert_eq!(play.failure("db/0").1.last_seen_at, restarted_at);
+}
+
+#[test]
 fn an_exit_after_the_deadline_raises_no_second_alert() {
     let mut play = hanging();
     play.run(130_000);

@@ -42,6 +42,7 @@ impl Ledger {
         let Some(failed_ms) = spec.check(check).map(failed_for_ms).or(is_readiness.then_some(0)) else {
             return;
         };
+        let interrupted_since = self.interruption(name, reported.index).map(|known| known.since);
         // An instance that isn't ready yet must not count as serving when its start is reported.
         let is_early =
             |placement: &Placement| is_readiness && starting && placement.state == InstanceState::Starting;
@@ -60,7 +61,8 @@ impl Ledger {
         let ago = |ms: u64| WallTime(entry.now.0.saturating_sub(ms));
         let last_well_at = match passed_since {
             Some(since) => since.max(ago(passed_ms_ago.unwrap_or(failed_ms))),
-            None => placement.started_at.unwrap_or(entry.now),
+            // A unit may have served for months before a package restarted it.
+            None => placement.started_at.max(interrupted_since).unwrap_or(entry.now),
         };
         placement
             .checks
