@@ -65,10 +65,10 @@ impl Workload {
 }
 
 impl Ledger {
-    /// Whether the cluster was told to stop, and all instances have exited.
+    /// Whether the cluster was told to stop, and all instances have exited that an agent can stop.
     #[must_use]
     pub fn is_cluster_stopped(&self) -> bool {
-        self.cluster_stop.is_some() && self.workloads_left_to_stop().next().is_none()
+        self.cluster_stop.is_some() && !self.workloads.values().any(|workload| self.is_awaited(workload))
     }
 
     pub fn workloads_left_to_stop(&self) -> impl Iterator<Item = &Workload> {

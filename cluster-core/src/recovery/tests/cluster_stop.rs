@@ -102,3 +102,16 @@ fn a_host_is_missed_only_after_the_start() {
     assert_eq!(placed(&play), ["db", "web"]);
     assert_eq!(play.count("alert NodeDead"), 1);
 }
+
+#[test]
+fn no_shutdown_waits_for_a_host_without_an_agent() {
+    let mut play = shop();
+    let node = play.id(&play.where_is("db", 0));
+    let session = play.ledger.nodes[&node].session;
+    play.hangs_at_stop.insert("db".to_owned());
+    order(&mut play, Body::ClusterStopOrdered);
+    assert!(!play.ledger.is_cluster_stopped());
+    play.commit(Body::AgentStops { node, session });
+    assert!(play.ledger.is_cluster_stopped());
+    assert_eq!(play.ledger.workloads_left_to_stop().count(), 1);
+}
