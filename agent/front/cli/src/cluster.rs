@@ -27,6 +27,8 @@ const LEADER_WITHIN: Duration = Duration::from_secs(20);
 const STOP_GRACE: Duration = Duration::from_secs(60);
 /// How long the start waits for hosts that may still be booting.
 const HOSTS_RETURN_WITHIN: Duration = Duration::from_secs(20);
+/// Agents that have just started take a host for alive until they have tried to reach it.
+const ABSENCE_NOTICED_WITHIN: Duration = Duration::from_secs(6);
 /// Maximum number of names in a message.
 const NAMED: usize = 8;
 
@@ -146,13 +148,19 @@ async fn wait_for_hosts(client: &CliClient) -> Result<(), CliError> {
         NodeState::Left => false,
         state => state != NodeState::Alive || node.unreachable.is_some(),
     };
+    let mut first_answer_at = None;
     let mut waits_since = None;
     loop {
         let status = current_status(client).await?;
         let missing: Vec<String> =
             status.nodes.iter().filter(is_missing).map(|node| node.name.clone()).collect();
-        if status.stop.is_none() || missing.is_empty() {
+        let is_settled = first_answer_at.get_or_insert_with(Instant::now).elapsed() >= ABSENCE_NOTICED_WITHIN;
+        if status.stop.is_none() || status.nodes.len() == 1 || (missing.is_empty() && is_settled) {
             return Ok(());
+        }
+        if missing.is_empty() {
+            tokio::time::sleep(POLL).await;
+            continue;
         }
         if waits_since.is_none() {
             eprintln!("Waiting for {}", names(&missing));
