@@ -4,7 +4,8 @@
 //!
 //! After a loss of power, a host with a wrong clock may lead before anybody has compared the clocks. Schedules, silences
 //! and tokens must not go by that clock. So time continues from the ledger's clock (`hold_time`) until the new leader has
-//! asked the other voters.
+//! asked the other voters. Entries of that moment get a time from before the outage, so voters try to confirm their
+//! clocks before the election.
 
 use cluster_core::{
     ids::NodeId,
@@ -13,6 +14,7 @@ use cluster_core::{
     time::WallTime,
     time_source::{SET_BACK_MS, TOLERATED_MS, adjustment, first_time},
 };
+use futures::{StreamExt as _, stream::FuturesUnordered};
 use holdfast_common::clock;
 use holdfast_node::{membership::ClusterMembership, replica::Replica, snapshot::ClusterSnapshot};
 use holdfast_peer::calls;
@@ -33,6 +35,8 @@ const ASK_EVERY_WHILE_OFF: Duration = Duration::from_secs(30);
 const COMPARE_EVERY: Duration = Duration::from_secs(5);
 /// Pause after a request without an answer, and while there is no leader.
 const ASK_AGAIN: Duration = Duration::from_secs(2);
+/// The same before the first election, which follows soon after the other voter has started.
+const CONFIRM_AGAIN: Duration = Duration::from_millis(100);
 /// A slower answer says too little about the time.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
 /// All voters have measured again this long after cluster time was moved.
@@ -42,6 +46,8 @@ const PUBLISHED_STEP_MS: i64 = 10_000;
 
 /// Whether this process has compared its host's clock with that of others.
 static MEASURED: AtomicBool = AtomicBool::new(false);
+/// Whether a majority of the voters has the time of this host's clock.
+static CONFIRMED: AtomicBool = AtomicBool::new(false);
 /// Whether this agent leads, and its time continues from the ledger's clock meanwhile.
 static HOLDS: AtomicBool = AtomicBool::new(false);
 
@@ -77,7 +83,12 @@ pub fn hold_time(replica: &Replica, me: NodeId, voters: &Groups) {
     recall(replica, me);
     let known = replica.read(|ledger| ledger.clock);
     let is_alone = voters.iter().flatten().count() <= 1;
-    if !is_alone && known != WallTime::default() && clock::wall().since_ms(known) > SET_BACK_MS {
+    let is_confirmed = CONFIRMED.load(Ordering::Relaxed) && recorded_ahead_ms(replica, me) == 0;
+    if !is_alone
+        && !is_confirmed
+        && known != WallTime::default()
+        && clock::wall().since_ms(known) > SET_BACK_MS
+    {
         HOLDS.store(true, Ordering::Relaxed);
         clock::set_host_ahead_ms(ahead_of(known));
     }
@@ -112,6 +123,52 @@ impl Timekeeper {
         clock::follow_host_clock();
         // If this agent leads soon, its first entries must already have cluster time.
         recall(&self.replica, self.me);
+        let confirmation = async {
+            self.confirm_clock().await;
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            () = confirmation => {}
+            () = self.keep_time() => {}
+        }
+    }
+
+    /// Spares a voter with a right clock from holding the time.
+    async fn confirm_clock(&self) {
+        let mut live = self.live.clone();
+        if live.wait_for(|now| now.is_voter || MEASURED.load(Ordering::Relaxed)).await.is_err() {
+            return;
+        }
+        let others: Vec<NodeId> = live.borrow().voters.keys().copied().filter(|id| *id != self.me).collect();
+        let answers: FuturesUnordered<_> =
+            others.into_iter().map(|voter| self.has_same_time(voter)).collect();
+        if majority_agrees(answers).await {
+            CONFIRMED.store(true, Ordering::Relaxed);
+            if recorded_ahead_ms(&self.replica, self.me) == 0 && HOLDS.swap(false, Ordering::Relaxed) {
+                recall(&self.replica, self.me);
+            }
+        }
+    }
+
+    /// Asks until the voter answers, or this agent has measured its clock in the usual way.
+    async fn has_same_time(&self, voter: NodeId) -> bool {
+        while !MEASURED.load(Ordering::Relaxed) {
+            if let Some(time) = self.time_of(voter).await {
+                return ahead_of(time).abs() <= TOLERATED_MS;
+            }
+            tokio::time::sleep(CONFIRM_AGAIN).await;
+        }
+        false
+    }
+
+    async fn time_of(&self, voter: NodeId) -> Option<WallTime> {
+        let live = self.live.borrow().clone();
+        let channel = self.peers.channel(&live.address_of(voter, &self.replica.ledger)?).ok()?;
+        let cluster = self.membership.cluster()?;
+        calls::time(channel, cluster, voter, ANSWERS_WITHIN).await.ok()?
+    }
+
+    async fn keep_time(&self) {
         let (mut moved_at, mut live) = (None, self.live.clone());
         loop {
             let leader = self.live.borrow().leader;
@@ -214,6 +271,19 @@ impl Timekeeper {
     }
 }
 
+/// Whether this voter and those of the others that agree are a majority. Waits for no more answers than that needs.
+async fn majority_agrees(mut others: FuturesUnordered<impl Future<Output = bool>>) -> bool {
+    let voters = others.len() + 1;
+    let mut agreeing = 1;
+    while let Some(agrees) = others.next().await {
+        agreeing += usize::from(agrees);
+        if agreeing * 2 > voters {
+            return true;
+        }
+    }
+    false
+}
+
 fn publish(ahead_ms: i64) {
     let published = clock::host_ahead_ms();
     if published == ahead_ms
@@ -228,4 +298,42 @@ fn publish(ahead_ms: i64) {
         );
     }
     clock::set_host_ahead_ms(ahead_ms);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt as _;
+
+    #[test]
+    fn held_time_is_not_reported_as_an_error_of_the_clock() {
+        let replica = Replica::new();
+        // All tests of this process share the clock, so the cluster was off for only a millisecond.
+        clock::set_host_ahead_ms(1);
+        HOLDS.store(true, Ordering::Relaxed);
+        assert_eq!((reported_ahead_ms(&replica, NodeId(1)), time_for_others()), (0, None));
+        set_measured();
+        assert_eq!(reported_ahead_ms(&replica, NodeId(1)), 1);
+        clock::set_host_ahead_ms(0);
+    }
+
+    /// `None` stands for a host that is off.
+    async fn answer(agrees: Option<bool>) -> bool {
+        match agrees {
+            Some(agrees) => agrees,
+            None => std::future::pending().await,
+        }
+    }
+
+    #[test]
+    fn a_majority_confirms_a_clock_without_the_hosts_that_are_off() {
+        let result = |others: &[Option<bool>]| {
+            majority_agrees(others.iter().copied().map(answer).collect::<FuturesUnordered<_>>())
+                .now_or_never()
+        };
+        assert_eq!(result(&[None, Some(true)]), Some(true));
+        assert_eq!(result(&[Some(false), Some(false)]), Some(false));
+        assert_eq!(result(&[Some(false), None]), None);
+        assert_eq!(result(&[Some(true), None, None, None]), None);
+    }
 }
