@@ -32,6 +32,7 @@ pub mod program;
 pub mod reserve;
 pub mod service;
 pub mod size;
+pub mod stamp;
 pub mod start_note;
 pub mod store;
 pub mod terminal;

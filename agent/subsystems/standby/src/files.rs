@@ -1,13 +1,12 @@
 //! Lists the configuration files of a service with their checksums. A file is read again only after it has changed.
 
 use crate::access::{Access, EXECUTE, READ};
-use holdfast_common::mounts::resolve;
+use holdfast_common::{mounts::resolve, stamp::Stamp};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{self, Metadata},
     io,
-    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -24,30 +23,6 @@ const LEFTOVER_ENDS: [&str; 8] = ["~", ".swp", ".bak", ".old", ".orig", ".save",
 const LEFTOVER_PARTS: [&str; 3] = [".dpkg-", ".ucf-", "holdfast"];
 /// What is there usually comes into being with a start.
 const VOLATILE: [&str; 5] = ["/run", "/var/run", "/proc", "/dev/shm", "/dev/fd"];
-
-/// Changes with a file's content.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stamp {
-    inode: u64,
-    bytes: u64,
-    changed_s: i64,
-    changed_ns: i64,
-}
-
-impl Stamp {
-    fn of(about: &Metadata) -> Self {
-        Self {
-            inode: about.ino(),
-            bytes: about.len(),
-            changed_s: about.ctime(),
-            changed_ns: about.ctime_nsec(),
-        }
-    }
-
-    pub fn at(path: &Path) -> Option<Self> {
-        fs::metadata(path).ok().as_ref().map(Self::of)
-    }
-}
 
 /// The paths that Holdfast installs, mounts or restores. A standby doesn't have them yet, or has old ones.
 #[derive(Debug, Default)]

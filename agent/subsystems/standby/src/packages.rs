@@ -1,10 +1,8 @@
 //! Asks dpkg or rpm which packages have the program and the unit of a service. They are asked again only after their
 //! database has changed.
 
-use crate::{
-    files::Stamp,
-    service::{configuration_around, lists},
-};
+use crate::service::{configuration_around, lists};
+use holdfast_common::stamp::Stamp;
 use holdfast_process::Kill;
 use serde::{Deserialize, Serialize};
 use std::{

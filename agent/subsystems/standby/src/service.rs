@@ -1,11 +1,10 @@
 //! What a service consists of on this host, as its workload and its unit say: programs, user and paths.
 
-use crate::files::Stamp;
 use cluster_core::{
     ledger::{BindMount, WorkloadSpec},
     text::Text,
 };
-use holdfast_common::user::DEFAULT_PATH;
+use holdfast_common::{stamp::Stamp, user::DEFAULT_PATH};
 use holdfast_systemd::{Definition, SystemdError, unit_paths};
 use std::{
     collections::BTreeSet,

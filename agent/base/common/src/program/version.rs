@@ -1,7 +1,7 @@
 //! Asks installed programs for their version, and caches the answers. Starting a program such as `postgres` takes as
 //! much CPU time as an idle agent uses in a second.
 
-use crate::children;
+use crate::{children, stamp::Stamp};
 use std::{
     collections::BTreeMap,
     env, fs, io,
@@ -18,39 +18,21 @@ const VALID_FOR: Duration = Duration::from_mins(10);
 static ANSWERS: Mutex<BTreeMap<PathBuf, Answer>> = Mutex::new(BTreeMap::new());
 
 struct Answer {
-    file: FileState,
+    file: Stamp,
     asked_at: Instant,
     text: String,
 }
 
-/// Changes when a file is replaced, is written, or gets another owner or mode.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct FileState {
-    device: u64,
-    inode: u64,
-    bytes: u64,
-    changed_at_s: i64,
-    changed_at_ns: i64,
+fn stamp_of_executable(path: &Path) -> Option<Stamp> {
+    let file = fs::metadata(path).ok().filter(|file| file.is_file() && file.mode() & 0o111 != 0)?;
+    Some(Stamp::of(&file))
 }
 
-impl FileState {
-    fn of_executable(path: &Path) -> Option<Self> {
-        let file = fs::metadata(path).ok().filter(|file| file.is_file() && file.mode() & 0o111 != 0)?;
-        Some(Self {
-            device: file.dev(),
-            inode: file.ino(),
-            bytes: file.len(),
-            changed_at_s: file.ctime(),
-            changed_at_ns: file.ctime_nsec(),
-        })
+fn stamp_of_program(program: &Path) -> Option<Stamp> {
+    if program.components().count() > 1 {
+        return stamp_of_executable(program);
     }
-
-    fn of_program(program: &Path) -> Option<Self> {
-        if program.components().count() > 1 {
-            return Self::of_executable(program);
-        }
-        env::split_paths(&env::var_os("PATH")?).find_map(|dir| Self::of_executable(&dir.join(program)))
-    }
+    env::split_paths(&env::var_os("PATH")?).find_map(|dir| stamp_of_executable(&dir.join(program)))
 }
 
 /// What `program` prints when it gets `argument`, its option for the version. A name without a directory is searched in
@@ -60,7 +42,7 @@ impl FileState {
 /// The program can't be started.
 pub fn ask(program: &Path, argument: &str) -> io::Result<String> {
     let answers = || ANSWERS.lock().unwrap_or_else(PoisonError::into_inner);
-    let file = FileState::of_program(program);
+    let file = stamp_of_program(program);
     answers().retain(|_, answer| answer.asked_at.elapsed() < VALID_FOR);
     if let Some(answer) = answers().get(program).filter(|answer| Some(answer.file) == file) {
         return Ok(answer.text.clone());
