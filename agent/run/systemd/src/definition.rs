@@ -50,14 +50,19 @@ pub struct Definition {
     pub required_paths: Vec<PathBuf>,
 }
 
+/// The names under which the file and the drop-ins of a unit are stored: that of its template, and its own.
+pub(crate) fn file_names(unit: &str) -> Vec<String> {
+    let template = unit.split_once('@').map(|(name, _)| format!("{name}@.service"));
+    template.into_iter().chain([unit.to_owned()]).collect()
+}
+
 /// Where the file and the drop-ins of a unit may be.
 #[must_use]
 pub fn unit_paths(unit: &str) -> Vec<PathBuf> {
-    let template = unit.split_once('@').map(|(name, _)| format!("{name}@.service"));
     let mut paths = Vec::new();
-    for name in template.as_deref().into_iter().chain([unit]) {
+    for name in file_names(unit) {
         for directory in UNIT_DIRECTORIES.map(Path::new) {
-            paths.extend([directory.join(name), directory.join(format!("{name}.d"))]);
+            paths.extend([directory.join(&name), directory.join(format!("{name}.d"))]);
         }
     }
     paths

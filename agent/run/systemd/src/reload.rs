@@ -1,6 +1,9 @@
 //! Makes a running unit read its configuration again.
 
-use crate::manager::{Manager, SystemdError, removed_job};
+use crate::{
+    definition::file_names,
+    manager::{Manager, SystemdError, removed_job},
+};
 use cluster_core::text::catalogue::files;
 use futures::StreamExt as _;
 use std::ffi::CString;
@@ -26,9 +29,7 @@ pub async fn first_read_at_start(unit: &str, paths: &[String]) -> Result<Option<
 }
 
 fn unit_files(unit: &str) -> Vec<String> {
-    let template = unit.split_once('@').map(|(name, _)| format!("{name}@.service"));
-    let names = template.as_deref().into_iter().chain([unit]);
-    names.flat_map(|name| UNIT_FILES.map(|pattern| pattern.replace("UNIT", name))).collect()
+    file_names(unit).iter().flat_map(|name| UNIT_FILES.map(|pattern| pattern.replace("UNIT", name))).collect()
 }
 
 fn matches(pattern: &str, path: &str) -> bool {
