@@ -6,7 +6,12 @@ use crate::{
     error::Error,
     project::images,
 };
-use bollard::Docker;
+use bollard::{Docker, query_parameters::EventsOptions};
+use futures::StreamExt as _;
+use std::{
+    collections::HashMap,
+    time::{SystemTime, UNIX_EPOCH},
+};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Network {
@@ -56,4 +61,16 @@ impl Inventory {
             Some(_) => ImageState::Pulled,
         })
     }
+}
+
+/// Returns when an image or a network was removed or renamed after `since`, or the engine is unreachable.
+pub async fn await_removal(since: SystemTime) {
+    let Ok(Inventory(docker)) = Inventory::open().await else { return };
+    let filters = HashMap::from([
+        ("type".to_owned(), ["image", "network"].map(str::to_owned).to_vec()),
+        ("event".to_owned(), ["delete", "destroy", "tag", "untag"].map(str::to_owned).to_vec()),
+    ]);
+    let since = since.duration_since(UNIX_EPOCH).ok().map(|time| time.as_secs().to_string());
+    let mut events = docker.events(Some(EventsOptions { since, until: None, filters: Some(filters) }));
+    let _event_or_error = events.next().await;
 }

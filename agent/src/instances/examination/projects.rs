@@ -4,19 +4,26 @@ use cluster_core::{
     ledger::{ComposeSpec, WorkloadSpec},
     text::Text,
 };
-use holdfast_docker::project::{HostState, examine_host};
+use holdfast_docker::{
+    inventory::await_removal,
+    project::{HostState, examine_host},
+};
 use holdfast_guard::sys::OWN_PROGRAM;
 use holdfast_workload::preparations::download;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 use tokio::{
     sync::{Notify, Semaphore, watch},
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 use tokio_util::task::AbortOnDropHandle;
 
-/// Somebody may prune the images, because no container uses them.
-const EXAMINE_EVERY: Duration = Duration::from_secs(60);
-/// The same while something is missing. A person may be providing it.
+/// Somebody may prune the images, because no container uses them. The engine reports that, so this is only a fallback.
+const EXAMINE_EVERY: Duration = Duration::from_secs(120);
+/// The shortest pause. It also applies while something is missing, which a person may be providing.
 const RETRY_EVERY: Duration = Duration::from_secs(5);
 /// The pause after a failed pull. It doubles each time.
 const PULL_PAUSE_MIN: Duration = Duration::from_secs(10);
@@ -84,6 +91,7 @@ async fn keep_ready(
     };
     let (mut pull_at, mut pull_pause) = (Instant::now(), PULL_PAUSE_MIN);
     loop {
+        let examined_at = SystemTime::now();
         let state = examine_host(&project).await;
         let problem = match &state {
             Ok(HostState::Ready) => None,
@@ -101,6 +109,12 @@ async fn keep_ready(
         if found.send_replace(problem.clone()) != problem {
             changed.notify_one();
         }
-        sleep(if matches!(state, Ok(HostState::Ready)) { EXAMINE_EVERY } else { RETRY_EVERY }).await;
+        sleep(RETRY_EVERY).await;
+        if matches!(state, Ok(HostState::Ready)) {
+            // The pause after an earlier failure must not hide the next removal.
+            pull_at = Instant::now();
+            pull_pause = PULL_PAUSE_MIN;
+            let _removed_or_due = timeout(EXAMINE_EVERY, await_removal(examined_at)).await;
+        }
     }
 }
