@@ -27,8 +27,6 @@ pub struct Definition {
     pub drop_ins: Vec<PathBuf>,
     /// systemd hasn't read the present files yet.
     pub is_outdated: bool,
-    /// 0 if the unit doesn't run.
-    pub main_pid: u32,
     /// `None` for root, and for a user that systemd creates at the start.
     pub user: Option<String>,
     pub group: Option<String>,
@@ -86,7 +84,6 @@ pub async fn definition(unit: &str) -> Result<Definition, SystemdError> {
         unit_file: general.get::<String>("FragmentPath")?.into(),
         drop_ins: general.get::<Vec<String>>("DropInPaths")?.into_iter().map(PathBuf::from).collect(),
         is_outdated: general.get("NeedDaemonReload")?,
-        main_pid: service.get("MainPID")?,
         has_own_view: service.get::<bool>("RootDirectoryStartOnly")?
             || View::of(&manager, &object).await? != View::Host,
         ..Definition::default()

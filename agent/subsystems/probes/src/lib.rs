@@ -35,6 +35,7 @@ mod weaknesses;
 mod workload_addresses;
 mod workloads;
 
+pub use outdated::scan::processes_of_service;
 pub use workloads::examine_instance;
 
 use cluster_core::time::span_of;

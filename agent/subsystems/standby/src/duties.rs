@@ -3,7 +3,7 @@
 use crate::files::Managed;
 use cluster_core::{
     database::{Database, volume::Volume},
-    ids::NodeId,
+    ids::{InstanceId, NodeId},
     ledger::{self, Feature, InstanceState, Kind, Ledger, NodeState, Placement, Workload, WorkloadSpec},
     recovery::places::fulfils,
 };
@@ -20,7 +20,8 @@ const HOSTS_SEARCHED: usize = 256;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Role {
     Runs {
-        pid: u32,
+        /// `None` for a database, whose standbys have their ports already.
+        instance: Option<InstanceId>,
         /// The ports that the ledger has chosen, and would choose again on another host.
         assigned_ports: Vec<u16>,
     },
@@ -88,7 +89,7 @@ fn role(ledger: &Ledger, workload: &Workload, me: NodeId) -> Option<Role> {
     let spec = &workload.spec;
     if let Some(database) = Database::of(ledger, workload) {
         return match database.primary().map(|primary| primary.node) {
-            Some(primary) if primary == me => Some(Role::Runs { pid: 0, assigned_ports: Vec::new() }),
+            Some(primary) if primary == me => Some(Role::Runs { instance: None, assigned_ports: Vec::new() }),
             of => workload.has_copy_on(me).then_some(Role::Standby { of }),
         };
     }
@@ -99,7 +100,7 @@ fn role(ledger: &Ledger, workload: &Workload, me: NodeId) -> Option<Role> {
     if let Some(placement) = here().find(runs) {
         let assigned = placement.ports.iter().filter(|(name, _)| spec.ports.get(*name) == Some(&0));
         return Some(Role::Runs {
-            pid: placement.pid,
+            instance: Some(placement.instance),
             assigned_ports: assigned.map(|(_, port)| *port).collect(),
         });
     }

@@ -88,9 +88,10 @@ impl Checker {
         for record in &mut records {
             record.ask_managers(&secrets, &mut self.packages, &mut engine).await;
         }
+        let guards = self.local.identity.data_dir.join("guards");
         let examined = holdfast_probes::thread::run(move || {
             let listeners = Listeners::default();
-            records.iter_mut().for_each(|record| record.examine_host(&managed, &listeners));
+            records.iter_mut().for_each(|record| record.examine_host(&managed, &listeners, &guards));
             records
         });
         match examined.await {

@@ -7,14 +7,21 @@ use cluster_core::{
 };
 use holdfast_common::netlink::tcp_sockets::{self, Listener};
 use serde::{Deserialize, Serialize};
-use std::{cell::OnceCell, collections::BTreeSet, fs, net::IpAddr};
+use std::{
+    cell::OnceCell,
+    collections::BTreeSet,
+    fs,
+    net::{IpAddr, Ipv4Addr},
+};
 
 /// From here on, the kernel chooses ports for programs that accept any.
 const EPHEMERAL_FROM: u16 = 32_768;
+/// Programs share these UDP ports: DHCP, SSDP, WS-Discovery, mDNS and LLMNR.
+const SHARED_UDP: [u16; 8] = [67, 68, 546, 547, 1_900, 3_702, 5_353, 5_355];
 const PORTS_MAX: usize = 64;
-/// Limits for the search of a service's sockets. Listeners are opened early, and by the first processes.
-const PROCESSES_MAX: usize = 16;
-const DESCRIPTORS_MAX: usize = 1_024;
+/// Limits for the search of a service's sockets. A process opens its listeners early.
+const PROCESSES_MAX: usize = 64;
+const DESCRIPTORS_MAX: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Port {
@@ -65,31 +72,59 @@ impl Listeners {
     }
 }
 
-/// The sockets of a running service. They are searched again when the host's listeners change.
+/// The sockets of a running instance.
 #[derive(Debug, Default)]
 pub struct Sockets {
-    pid: u32,
+    rounds: u64,
     of_host: Vec<Listener>,
     inodes: BTreeSet<u32>,
+    has_udp: bool,
 }
 
 impl Sockets {
-    /// The TCP ports of the process `pid` and its descendants, and the workload's `ports` that are in use.
-    pub fn ports(
-        &mut self,
-        spec: &WorkloadSpec,
-        pid: u32,
-        assigned: &[u16],
-        listeners: &Listeners,
-    ) -> BTreeSet<Port> {
+    /// Searches again if the host's TCP listeners have changed, and for new UDP sockets at growing intervals.
+    pub fn update(&mut self, listeners: &Listeners, processes: impl FnOnce() -> Option<Vec<u32>>) {
+        self.rounds += 1;
         let tcp = listeners.of(false);
-        if self.pid != pid || self.of_host != tcp {
-            *self = Self { pid, of_host: tcp.to_vec(), inodes: socket_inodes(pid) };
+        if self.of_host == tcp && !self.rounds.is_power_of_two() {
+            return;
         }
-        let own = tcp.iter().filter(|listener| self.inodes.contains(&listener.inode));
-        let mut ports: BTreeSet<Port> = own
-            .map(|own| Port { number: own.address.port(), is_udp: false, ip: Some(own.address.ip()) })
-            .filter(|port| port.number < EPHEMERAL_FROM && !assigned.contains(&port.number))
+        let Some(processes) = processes() else { return };
+        self.of_host = tcp.to_vec();
+        self.inodes = socket_inodes(&processes);
+        self.has_udp = listeners.of(true).iter().any(|socket| self.owns(socket));
+    }
+
+    fn owns(&self, socket: &Listener) -> bool {
+        self.inodes.contains(&socket.inode)
+    }
+
+    fn exclusive_ports(&self, is_udp: bool, listeners: &Listeners) -> Vec<Port> {
+        if is_udp && !self.has_udp {
+            return Vec::new();
+        }
+        let all = listeners.of(is_udp);
+        let is_shared = |port: &Port| {
+            SHARED_UDP.contains(&port.number)
+                || all.iter().any(|other| !self.owns(other) && port.collides_with(other))
+        };
+        all.iter()
+            .filter(|socket| self.owns(socket))
+            .map(|own| Port { number: own.address.port(), is_udp, ip: Some(own.address.ip()) })
+            .filter(|port| !(is_udp && is_shared(port)))
+            .collect()
+    }
+
+    /// The fixed ports of the instance's processes, and the workload's `ports` that are in use.
+    pub fn ports(&self, spec: &WorkloadSpec, assigned: &[u16], listeners: &Listeners) -> BTreeSet<Port> {
+        let is_checked = |number: u16| {
+            spec.checks.iter().any(|check| check.probe.target().contains(&format!(":{number}")))
+        };
+        let mut ports: BTreeSet<Port> = [false, true]
+            .into_iter()
+            .flat_map(|is_udp| self.exclusive_ports(is_udp, listeners))
+            .filter(|port| port.number < EPHEMERAL_FROM || is_checked(port.number))
+            .filter(|port| !assigned.contains(&port.number))
             .take(PORTS_MAX)
             .collect();
         for (name, &number) in &spec.ports {
@@ -98,10 +133,14 @@ impl Sockets {
                 [(false, protocol != PortProtocol::Udp), (true, protocol != PortProtocol::Tcp)]
             {
                 let sockets = if is_used { listeners.of(is_udp) } else { &[] };
-                // A socket on a single address may be that of another program, such as a local resolver.
-                for socket in sockets.iter().filter(|socket| socket.address.port() == number) {
-                    let ip = Some(socket.address.ip())
-                        .filter(|ip| ip.is_unspecified() || self.inodes.contains(&socket.inode));
+                let sockets: Vec<&Listener> =
+                    sockets.iter().filter(|socket| socket.address.port() == number).collect();
+                // A socket on a single address may be that of another program, such as a local resolver. The engine
+                // holds the sockets of containers.
+                let is_published =
+                    |ip: IpAddr| ip.is_unspecified() || (ip == Ipv4Addr::LOCALHOST && sockets.len() == 1);
+                for socket in &sockets {
+                    let ip = Some(socket.address.ip()).filter(|ip| is_published(*ip) || self.owns(socket));
                     ports.insert(Port { number, is_udp, ip });
                 }
             }
@@ -110,7 +149,7 @@ impl Sockets {
     }
 }
 
-fn socket_inodes(first: u32) -> BTreeSet<u32> {
+fn socket_inodes(processes: &[u32]) -> BTreeSet<u32> {
     let inode = |entry: fs::DirEntry| {
         fs::read_link(entry.path())
             .ok()?
@@ -121,13 +160,9 @@ fn socket_inodes(first: u32) -> BTreeSet<u32> {
             .ok()
     };
     let mut inodes = BTreeSet::new();
-    let mut processes = vec![first];
-    for position in 0..PROCESSES_MAX {
-        let Some(&pid) = processes.get(position) else { break };
+    for pid in processes.iter().take(PROCESSES_MAX) {
         let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
         inodes.extend(descriptors.take(DESCRIPTORS_MAX).filter_map(inode));
-        let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
-        processes.extend(children.split_whitespace().filter_map(|child| child.parse::<u32>().ok()));
     }
     inodes
 }
@@ -136,7 +171,14 @@ fn socket_inodes(first: u32) -> BTreeSet<u32> {
 mod tests {
     use super::*;
     use cluster_core::ledger::Kind;
-    use std::net::TcpListener;
+    use std::net::{TcpListener, UdpSocket};
+
+    /// Leaves out the ports of other tests.
+    fn own_ports(spec: &WorkloadSpec, number: u16) -> BTreeSet<Port> {
+        let (mut sockets, listeners) = (Sockets::default(), Listeners::default());
+        sockets.update(&listeners, || Some(vec![std::process::id()]));
+        sockets.ports(spec, &[], &listeners).into_iter().filter(|port| port.number == number).collect()
+    }
 
     #[test]
     fn listeners_on_different_addresses_do_not_collide() {
@@ -160,9 +202,27 @@ mod tests {
         let listener = TcpListener::bind("127.0.87.1:0").unwrap();
         let mut spec = WorkloadSpec::new("web", Kind::Singleton, &["web"]);
         spec.ports.insert("http".to_owned(), listener.local_addr().unwrap().port());
-        let ports = Sockets::default().ports(&spec, std::process::id(), &[], &Listeners::default());
+        let ports = own_ports(&spec, spec.ports["http"]);
         assert!(Listeners::default().collision(&ports).is_some());
         drop(listener);
         assert_eq!(Listeners::default().collision(&ports), None);
+    }
+
+    #[test]
+    fn an_undeclared_udp_port_is_found() {
+        let socket =
+            (18_700..18_800_u16).find_map(|port| UdpSocket::bind(("127.0.87.2", port)).ok()).unwrap();
+        let spec = WorkloadSpec::new("syslog", Kind::Singleton, &["syslog"]);
+        let ports = own_ports(&spec, socket.local_addr().unwrap().port());
+        assert!(Listeners::default().collision(&ports).is_some());
+    }
+
+    #[test]
+    fn a_port_that_the_engine_publishes_on_loopback_is_found() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut spec = WorkloadSpec::new("web", Kind::Singleton, &["web"]);
+        spec.ports.insert("http".to_owned(), listener.local_addr().unwrap().port());
+        let ports = Sockets::default().ports(&spec, &[], &Listeners::default());
+        assert!(Listeners::default().collision(&ports).is_some());
     }
 }

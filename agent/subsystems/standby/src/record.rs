@@ -12,8 +12,10 @@ use crate::{
     setup::{Comparison, Setup},
 };
 use cluster_core::{ledger::Concern, text::Text};
+use holdfast_guard::state::State;
 use holdfast_node::observations::Observations;
 use holdfast_peer::setups::{Description, Setups};
+use holdfast_probes::processes_of_service;
 use holdfast_secrets::Values;
 use std::{
     path::Path,
@@ -132,8 +134,8 @@ impl Record {
         }
     }
 
-    /// Blocks on file systems and on the user database.
-    pub fn examine_host(&mut self, managed: &Managed, listeners: &Listeners) {
+    /// Blocks on file systems and on the user database. `guards` is the directory with the states of this host's guards.
+    pub fn examine_host(&mut self, managed: &Managed, listeners: &Listeners, guards: &Path) {
         let (Duty { spec, role }, facts) = (&self.duty, &mut self.facts);
         let Some(service) = &facts.service else { return };
         if let Some(refusal) = &service.refusal {
@@ -156,9 +158,7 @@ impl Record {
             roots.extend(facts.installed.iter().flat_map(|installed| &installed.configuration).cloned());
             own.configuration = facts.checksums.list(&roots, managed, &access);
         }
-        if let Role::Runs { pid, assigned_ports } = role {
-            let pid =
-                if spec.driver.capabilities().runs_host_command { *pid } else { service.definition.main_pid };
+        if let Role::Runs { instance, assigned_ports } = role {
             let inputs = service.inputs().into_iter().filter(|path| !managed.covers(path) && path.exists());
             own.inputs = inputs.map(Path::to_owned).collect();
             own.reached = provided_paths(spec)
@@ -166,7 +166,10 @@ impl Record {
                     !path.parent().is_some_and(|above| managed.contains(above)) && access.reaches(path)
                 })
                 .collect();
-            own.ports = facts.sockets.ports(spec, pid, assigned_ports, listeners);
+            facts
+                .sockets
+                .update(listeners, || processes_of_service(&State::read(guards, (*instance)?).ok()?).ok());
+            own.ports = facts.sockets.ports(spec, assigned_ports, listeners);
             own.network = listeners.network().to_owned();
             own.has_local_image = facts.has_local_image == Some(true);
             self.outcome = Some(Outcome::Runs(Box::new(own)));
@@ -240,7 +243,7 @@ mod tests {
 
     const STANDBY: Role = Role::Standby { of: Some(NodeId(1)) };
     const ORPHANED: Role = Role::Standby { of: None };
-    const RUNS: Role = Role::Runs { pid: 0, assigned_ports: Vec::new() };
+    const RUNS: Role = Role::Runs { instance: None, assigned_ports: Vec::new() };
 
     /// A host that has run a service with one configuration file, and compares itself with that time.
     struct Host {
@@ -262,7 +265,7 @@ mod tests {
             let spec = WorkloadSpec::new("app", Kind::Singleton, &["sh", self.file.to_str().unwrap()]);
             let mut record = Record::continuing(self.record.take(), Duty { spec, role });
             record.facts.service = Some(Service::of_workload(&record.duty.spec));
-            record.examine_host(&Managed::default(), &Listeners::default());
+            record.examine_host(&Managed::default(), &Listeners::default(), Path::new("/no/guards"));
             record.report(&self.observations, &Setups::default());
             self.record = Some(record);
             let report = self.observations.report(&BTreeMap::new(), |_| true);
