@@ -2,10 +2,10 @@
 
 use crate::{
     MAY_START_COMMAND,
-    manager::{Manager, Properties, SystemdError, refusal},
-    sandbox::View,
+    manager::{Manager, Properties, SystemdError},
+    requirements::Requirements,
+    sandbox::{Bind, mount_points},
 };
-use cluster_core::text::{Text, catalogue::standbys};
 use std::path::{Path, PathBuf};
 
 const UNIT_DIRECTORIES: [&str; 4] =
@@ -33,14 +33,17 @@ pub struct Definition {
     pub other_groups: Vec<String>,
     /// The service bypasses file permissions, regardless of its user.
     pub is_privileged: bool,
-    /// The service has mounts or a root of its own, so its paths may mean other files than on the host.
-    pub has_own_view: bool,
+    /// Below these paths, the service will see other files than the host has now, because the start mounts something.
+    pub mounted_paths: Vec<PathBuf>,
+    /// The directories that systemd creates for the service.
+    pub created_paths: Vec<PathBuf>,
+    pub working_directory: Option<PathBuf>,
     /// The programs of `ExecStart=`, and their arguments.
     pub programs: Vec<String>,
     pub arguments: Vec<String>,
     /// The programs of `ExecStartPre=` that must succeed.
     pub preparations: Vec<String>,
-    /// Whether any `ExecStartPre=` runs, which may create files.
+    /// Whether any `ExecStartPre=` or a required oneshot service runs, which may create files.
     pub is_prepared: bool,
     /// Environment files and `ConfigurationDirectory=`.
     pub configuration: Vec<PathBuf>,
@@ -72,44 +75,43 @@ pub async fn definition(unit: &str) -> Result<Definition, SystemdError> {
     let manager = Manager::connect(None).await?;
     let object = manager.find(unit).await?;
     let mut general = manager.unit_properties(&object).await?;
-    let mut required: Vec<String> = general.get("Requires")?;
-    required.extend(general.get::<Vec<String>>("BindsTo")?);
-    for other in required {
-        if let Some(why) = why_unavailable(&manager, &other).await? {
-            return Err(SystemdError::Unit(why));
-        }
-    }
+    let requirements = Requirements::of(&manager, &object).await?;
     let mut service = manager.service_properties(&object).await?;
     let mut definition = Definition {
         unit_file: general.get::<String>("FragmentPath")?.into(),
         drop_ins: general.get::<Vec<String>>("DropInPaths")?.into_iter().map(PathBuf::from).collect(),
         is_outdated: general.get("NeedDaemonReload")?,
-        has_own_view: service.get::<bool>("RootDirectoryStartOnly")?
-            || View::of(&manager, &object).await? != View::Host,
+        mounted_paths: mount_points(&manager, &object).await?,
+        is_prepared: requirements.runs_oneshot,
         ..Definition::default()
     };
     definition.read_identity(&mut service)?;
     definition.read_commands(&mut service);
     definition.read_paths(&mut service)?;
+    definition.read_sandbox(&mut service)?;
     definition.read_conditions(&mut general)?;
+    definition.required_paths.retain(|path| !requirements.may_provide(path));
+    definition.mounted_paths.extend(requirements.pending_mounts);
     Ok(definition)
 }
 
-async fn why_unavailable(manager: &Manager, unit: &str) -> Result<Option<Text>, SystemdError> {
-    let is_device = unit.ends_with(".device");
-    if !is_device && !unit.ends_with(".service") {
-        return Ok(None);
+/// Replaces an argument that consists of a variable of `Environment=`, such as `$OPTIONS`.
+fn expand(argument: &str, environment: &[String]) -> Vec<String> {
+    let name = argument.strip_prefix('$').map(|name| name.trim_matches(['{', '}']));
+    match environment.iter().find_map(|entry| entry.strip_prefix(name?)?.strip_prefix('=')) {
+        Some(value) => value.split_whitespace().map(str::to_owned).collect(),
+        None => vec![argument.to_owned()],
     }
-    let object = manager.load(unit).await?;
-    if is_device {
-        let state: String = manager.unit_property(&object, "ActiveState").await?;
-        return Ok((state == "inactive").then(|| standbys::DEVICE_MISSING.with(&[&unit])));
-    }
-    let state: String = manager.unit_property(&object, "LoadState").await?;
-    Ok(refusal(unit, &state))
 }
 
 impl Definition {
+    /// Whether the start mounts or creates this path, so that its present state on the host says nothing.
+    #[must_use]
+    pub fn provides(&self, path: &Path) -> bool {
+        self.mounted_paths.iter().any(|point| path.starts_with(point))
+            || self.created_paths.iter().any(|created| created.starts_with(path))
+    }
+
     fn read_identity(&mut self, service: &mut Properties) -> Result<(), SystemdError> {
         if !service.get::<bool>("DynamicUser")? {
             self.user = Some(service.get::<String>("User")?).filter(|name| !name.is_empty());
@@ -122,6 +124,7 @@ impl Definition {
 
     /// Versions before 243 don't have these properties.
     fn read_commands(&mut self, service: &mut Properties) {
+        let environment: Vec<String> = service.get("Environment").unwrap_or_default();
         let has = |prefixes: &[String], name: &str| prefixes.iter().any(|prefix| prefix == name);
         for (program, arguments, prefixes, ..) in
             service.get::<Vec<Command>>("ExecStartEx").unwrap_or_default()
@@ -129,7 +132,7 @@ impl Definition {
             self.is_privileged |= has(&prefixes, "privileged") || has(&prefixes, "no-setuid");
             if !has(&prefixes, "ignore-failure") {
                 self.programs.push(program);
-                self.arguments.extend(arguments.into_iter().skip(1));
+                self.arguments.extend(arguments.iter().skip(1).flat_map(|word| expand(word, &environment)));
             }
         }
         for (program, arguments, prefixes, ..) in
@@ -153,15 +156,41 @@ impl Definition {
         }
         let directories: Vec<String> = service.get("ConfigurationDirectory")?;
         self.configuration.extend(directories.iter().map(|name| Path::new("/etc").join(name)));
-        let mut creates_directories = !directories.is_empty();
-        for setting in ["StateDirectory", "CacheDirectory", "LogsDirectory"] {
-            creates_directories |= !service.get::<Vec<String>>(setting)?.is_empty();
+        self.created_paths.extend(directories.iter().map(|name| Path::new("/etc").join(name)));
+        for (setting, top) in
+            [("StateDirectory", "/var/lib"), ("CacheDirectory", "/var/cache"), ("LogsDirectory", "/var/log")]
+        {
+            let names: Vec<String> = service.get(setting)?;
+            self.created_paths.extend(names.iter().map(|name| Path::new(top).join(name)));
         }
         // An optional directory has a prefix.
-        let working: String = service.get("WorkingDirectory")?;
-        if working.starts_with('/') && !creates_directories && !self.has_own_view {
-            self.required_paths.push(working.into());
+        let working = PathBuf::from(service.get::<String>("WorkingDirectory")?);
+        self.working_directory = Some(working).filter(|path| path.is_absolute());
+        let required = self.working_directory.clone().filter(|path| !self.provides(path));
+        self.required_paths.extend(required);
+        Ok(())
+    }
+
+    /// What systemd needs to set up the sandbox. A privileged preparation runs outside it, and may create these paths.
+    fn read_sandbox(&mut self, service: &mut Properties) -> Result<(), SystemdError> {
+        if self.is_prepared {
+            return Ok(());
         }
+        // Older versions of systemd have no credentials.
+        let credentials: Vec<(String, String)> = service.get("LoadCredential").unwrap_or_default();
+        let mut paths: Vec<String> = credentials.into_iter().map(|(_, path)| path).collect();
+        for setting in ["ReadWritePaths", "ReadOnlyPaths"] {
+            paths.extend(service.get::<Vec<String>>(setting)?);
+        }
+        for setting in ["BindPaths", "BindReadOnlyPaths"] {
+            let binds: Vec<Bind> = service.get(setting)?;
+            paths.extend(
+                binds.into_iter().filter(|(_, _, is_optional, _)| !is_optional).map(|(source, ..)| source),
+            );
+        }
+        // An optional path has a prefix.
+        paths.retain(|path| path.starts_with('/') && !self.provides(Path::new(path)));
+        self.required_paths.extend(paths.into_iter().map(PathBuf::from));
         Ok(())
     }
 
@@ -174,5 +203,18 @@ impl Definition {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_known_variables_are_expanded() {
+        let environment = ["CONFIG_DIR=/etc".to_owned(), "CONFIG=-f /etc/a.cfg".to_owned()];
+        assert_eq!(expand("$CONFIG", &environment), ["-f", "/etc/a.cfg"]);
+        assert_eq!(expand("${CONFIG_DIR}", &environment), ["/etc"]);
+        assert_eq!(expand("$OTHER", &environment), ["$OTHER"]);
     }
 }

@@ -20,6 +20,7 @@ mod permission;
 mod refusal;
 mod reload;
 mod report;
+mod requirements;
 mod sandbox;
 mod settings;
 mod shutdown;

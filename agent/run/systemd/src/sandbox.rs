@@ -8,7 +8,11 @@ use crate::{
     drop_in::{escape, program},
     manager::{Manager, SystemdError},
 };
-use std::{collections::BTreeSet, io, path::Path};
+use std::{
+    collections::BTreeSet,
+    io,
+    path::{Path, PathBuf},
+};
 use zbus::OwnedObjectPath;
 
 const INIT: &str = "/run/holdfast/init";
@@ -25,7 +29,7 @@ pub(crate) enum View {
 }
 
 /// A bind mount: source, destination, whether the source may be missing, and flags.
-type Bind = (String, String, bool, u64);
+pub(crate) type Bind = (String, String, bool, u64);
 /// An image that is mounted: source, destination, whether the source may be missing, and options by partition.
 type Image = (String, String, bool, Vec<(String, String)>);
 
@@ -38,13 +42,7 @@ impl View {
             let has_empty_run: bool = manager.service_property(unit, "MountAPIVFS").await?;
             return Ok(if has_empty_run { Self::OwnRoot } else { Self::Changed });
         }
-        let temporary: Vec<(String, String)> = manager.service_property(unit, "TemporaryFileSystem").await?;
-        let mut binds: Vec<Bind> = manager.service_property(unit, "BindPaths").await?;
-        binds.extend(manager.service_property::<Vec<Bind>>(unit, "BindReadOnlyPaths").await?);
-        let hides = |(source, destination, ..): &Bind| source != destination && destination != INIT;
-        // Versions before 247 don't have this setting.
-        let images: Vec<Image> = manager.service_property(unit, "MountImages").await.unwrap_or_default();
-        let is_changed = !temporary.is_empty() || !images.is_empty() || binds.iter().any(hides);
+        let is_changed = !mounts_inside(manager, unit).await?.is_empty();
         Ok(if is_changed { Self::Changed } else { Self::Host })
     }
 
@@ -75,6 +73,33 @@ impl View {
             libraries.iter().map(|(dir, _)| format!("{HOST_ROOT}{}", escape(dir))).collect();
         format!("{HOST_ROOT}{loader} --library-path {} {HOST_ROOT}{exe}", Vec::from_iter(dirs).join(":"))
     }
+}
+
+/// The paths below which the service sees other files than the host.
+pub(crate) async fn mount_points(
+    manager: &Manager,
+    unit: &OwnedObjectPath,
+) -> Result<Vec<PathBuf>, SystemdError> {
+    for setting in ["RootDirectory", "RootImage"] {
+        if !manager.service_property::<String>(unit, setting).await?.is_empty() {
+            return Ok(vec!["/".into()]);
+        }
+    }
+    mounts_inside(manager, unit).await
+}
+
+/// The same, apart from the root.
+async fn mounts_inside(manager: &Manager, unit: &OwnedObjectPath) -> Result<Vec<PathBuf>, SystemdError> {
+    let temporary: Vec<(String, String)> = manager.service_property(unit, "TemporaryFileSystem").await?;
+    let mut binds: Vec<Bind> = manager.service_property(unit, "BindPaths").await?;
+    binds.extend(manager.service_property::<Vec<Bind>>(unit, "BindReadOnlyPaths").await?);
+    let hides = |(source, destination, ..): &Bind| source != destination && destination != INIT;
+    // Versions before 247 don't have this setting.
+    let images: Vec<Image> = manager.service_property(unit, "MountImages").await.unwrap_or_default();
+    let mut points: Vec<PathBuf> = temporary.into_iter().map(|(path, _)| path.into()).collect();
+    points.extend(binds.into_iter().filter(hides).map(|(_, destination, ..)| PathBuf::from(destination)));
+    points.extend(images.into_iter().map(|(_, destination, ..)| PathBuf::from(destination)));
+    Ok(points)
 }
 
 /// Makes this process see the files of the host, if it runs in such a unit.

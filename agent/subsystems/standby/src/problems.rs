@@ -43,11 +43,11 @@ impl Search<'_> {
 
     fn unusable_program(&self) -> Option<Text> {
         let definition = &self.service.definition;
-        if definition.has_own_view {
-            return None;
-        }
         definition.programs.iter().chain(&definition.preparations).find_map(|program| {
             let places = self.service.places_of(program);
+            if places.iter().any(|place| definition.provides(place)) {
+                return None;
+            }
             let Some(file) = places.iter().find(|place| self.managed.contains(place) || place.exists())
             else {
                 // The host's examination reports the program of a plain process.
@@ -75,11 +75,11 @@ impl Search<'_> {
     fn missing_path(&self) -> Option<Text> {
         let definition = &self.service.definition;
         // An argument that the running host lacks, too, is optional or no path.
-        let is_needed = |path: &&Path| {
-            !definition.is_prepared && self.running.is_some_and(|running| running.inputs.contains(*path))
+        let is_needed = |path: &PathBuf| {
+            !definition.is_prepared && self.running.is_some_and(|running| running.inputs.contains(path))
         };
         let inputs = self.service.inputs().into_iter().filter(is_needed);
-        let required = definition.required_paths.iter().chain(self.devices).map(PathBuf::as_path);
+        let required = definition.required_paths.iter().chain(self.devices).cloned();
         let missing = required.chain(inputs).find(|path| self.managed.is_missing(path))?;
         let template =
             if missing.starts_with("/dev") { standbys::DEVICE_MISSING } else { standbys::PATH_MISSING };
@@ -88,9 +88,9 @@ impl Search<'_> {
 
     fn closed_path(&self) -> Option<Text> {
         let is_closed =
-            |path: &&Path| !self.managed.covers(path) && path.is_file() && !self.access.may_use(path, READ);
+            |path: &PathBuf| !self.managed.covers(path) && path.is_file() && !self.access.may_use(path, READ);
         if let Some(input) = self.service.inputs().into_iter().find(is_closed) {
-            return Some(self.access.denial(input));
+            return Some(self.access.denial(&input));
         }
         // The service doesn't need what is closed to it on the running host, too.
         let running = self.running?;

@@ -160,7 +160,7 @@ impl Record {
         }
         if let Role::Runs { instance, assigned_ports } = role {
             let inputs = service.inputs().into_iter().filter(|path| !managed.covers(path) && path.exists());
-            own.inputs = inputs.map(Path::to_owned).collect();
+            own.inputs = inputs.collect();
             own.reached = provided_paths(spec)
                 .filter(|path| {
                     !path.parent().is_some_and(|above| managed.contains(above)) && access.reaches(path)

@@ -70,6 +70,7 @@ impl Service {
         } else if spec.driver.capabilities().runs_host_command {
             definition.programs = exec.command.iter().take(1).cloned().collect();
             definition.arguments = exec.command.iter().skip(1).cloned().collect();
+            definition.working_directory = exec.working_dir.as_ref().map(PathBuf::from);
             definition.user = exec.user.clone();
             definition.group = exec.group.clone();
             definition.is_privileged =
@@ -119,20 +120,44 @@ impl Service {
     /// The files whose packages are those of the service, each with the places where it may be.
     pub fn packaged_files(&self) -> Vec<Vec<PathBuf>> {
         let programs = self.definition.programs.iter().map(|program| self.places_of(program));
-        programs.chain(self.unit.as_ref().map(|_| vec![self.definition.unit_file.clone()])).collect()
+        let wrapped = self.inputs().into_iter().filter(|path| is_program(path)).map(|path| vec![path]);
+        programs
+            .chain(wrapped)
+            .chain(self.unit.as_ref().map(|_| vec![self.definition.unit_file.clone()]))
+            .collect()
     }
 
-    /// The configuration files, scripts and devices that the command line names.
-    pub fn inputs(&self) -> Vec<&Path> {
-        let arguments = self.definition.arguments.iter().filter(|_| !self.definition.has_own_view);
-        let values = arguments
-            .filter(|word| !word.contains([' ', '$', ':']))
-            .filter_map(|word| word.rsplit('=').next());
+    /// The arguments, with the words of a simple command after `sh -c`. A longer script may also write files.
+    fn words(&self) -> Vec<&str> {
+        let mut words: Vec<&str> = Vec::new();
+        for argument in &self.definition.arguments {
+            if words.last() == Some(&"-c") && !argument.contains([';', '&', '|', '>', '\n']) {
+                words.extend(argument.split_whitespace());
+            } else {
+                words.push(argument);
+            }
+        }
+        words
+    }
+
+    /// The configuration files, scripts, programs and devices that the command line names.
+    pub fn inputs(&self) -> Vec<PathBuf> {
+        let directory = self.definition.working_directory.as_deref().unwrap_or(Path::new(""));
         let is_input = |path: &&Path| {
-            let extension = path.extension().unwrap_or_default().to_string_lossy();
-            path.starts_with("/etc") || path.starts_with("/dev") || lists(INPUT_EXTENSIONS, &extension)
+            path.starts_with("/etc")
+                || path.starts_with("/dev")
+                || has_input_extension(path)
+                || is_program(path)
         };
-        values.map(Path::new).filter(|path| path.is_absolute()).filter(is_input).collect()
+        self.words()
+            .into_iter()
+            .filter(|word| !word.contains([' ', '$', ':']))
+            .filter_map(|word| word.rsplit('=').next())
+            .map(Path::new)
+            .filter(is_input)
+            .map(|path| directory.join(path))
+            .filter(|path| path.is_absolute() && !self.definition.provides(path))
+            .collect()
     }
 
     /// The files and directories to compare, apart from those that the service's packages name.
@@ -141,7 +166,7 @@ impl Service {
         for input in
             self.inputs().into_iter().filter(|path| !path.starts_with("/dev") && *path != Path::new("/etc"))
         {
-            roots.insert(configuration_around(input).unwrap_or_else(|| input.to_owned()));
+            roots.insert(configuration_around(&input).unwrap_or(input));
         }
         let mut names: Vec<&str> =
             self.definition.programs.iter().filter_map(|path| path.rsplit('/').next()).collect();
@@ -155,6 +180,14 @@ impl Service {
         roots.extend(names.iter().filter_map(|name| configuration_around(&Path::new("/etc").join(name))));
         roots
     }
+}
+
+fn has_input_extension(path: &Path) -> bool {
+    lists(INPUT_EXTENSIONS, &path.extension().unwrap_or_default().to_string_lossy())
+}
+
+fn is_program(path: &Path) -> bool {
+    path.parent().is_some_and(|directory| directory.ends_with("bin") || directory.ends_with("sbin"))
 }
 
 fn directories(search_path: &str) -> Vec<PathBuf> {
@@ -211,5 +244,19 @@ mod tests {
             Vec::from_iter(service.configuration()),
             ["/etc/app", "/etc/shop", "/opt/b.yml"].map(PathBuf::from)
         );
+    }
+
+    #[test]
+    fn inputs_are_found_behind_a_shell_and_in_the_working_directory() {
+        let inputs = |script: &str| {
+            let mut spec = WorkloadSpec::new("app", Kind::Singleton, &["sh", "-c", script]);
+            spec.exec.working_dir = Some("/srv".to_owned());
+            Service::of_workload(&spec).inputs()
+        };
+        assert_eq!(
+            inputs("exec /usr/bin/node app.js run"),
+            ["/usr/bin/node", "/srv/app.js"].map(PathBuf::from)
+        );
+        assert!(inputs("render > /etc/app.conf && app").is_empty());
     }
 }
