@@ -20,6 +20,12 @@ const INPUT_EXTENSIONS: &str = "cfg cnf conf env ini jar js php pl properties py
 const SHARED: &str = "NetworkManager X11 alternatives apparmor apt avahi cron.daily cron.hourly cron.monthly cron.weekly \
     dbus-1 default dhcp dpkg firewalld init iproute2 kernel letsencrypt logcheck monit munin network opt pki polkit-1 ppp \
     resolvconf runit security selinux skel ssl sv sysconfig systemd udev ufw xdg";
+/// The entries of /etc that describe the host, and usually differ.
+const OF_EACH_HOST: &str =
+    "fstab group hostname hosts localtime machine-id mtab os-release passwd resolv.conf shadow timezone";
+/// The programs in these directories are compared by the versions of their packages.
+const OF_DISTRIBUTION: [&str; 7] =
+    ["/bin", "/sbin", "/lib", "/usr/bin", "/usr/sbin", "/usr/lib", "/usr/libexec"];
 /// The directories that end with ".d" and belong to one service.
 const OWN_DROP_INS: &str = "dnsmasq.d my.cnf.d php-fpm.d php.d";
 
@@ -77,8 +83,16 @@ impl Service {
                 definition.programs.iter().any(|name| Path::new(name).ends_with("sudo"));
             service.search_path = directories(exec.env.get("PATH").map_or(DEFAULT_PATH, String::as_str));
         } else {
-            let mounts = spec.driver.bind_mounts().iter().filter_map(|volume| BindMount::parse(volume));
-            definition.required_paths = mounts.map(|mount| mount.host.into()).collect();
+            for mount in spec.driver.bind_mounts().iter().filter_map(|volume| BindMount::parse(volume)) {
+                definition.required_paths.push(mount.host.into());
+                if is_configuration(mount.host) || (mount.read_only && is_configuration(mount.container)) {
+                    definition.configuration.push(mount.host.into());
+                }
+            }
+            let of_project = spec.compose().into_iter().flat_map(|project| &project.host_paths);
+            definition
+                .configuration
+                .extend(of_project.filter(|path| is_configuration(path)).map(PathBuf::from));
         }
         service
     }
@@ -178,12 +192,30 @@ impl Service {
             names.extend(unit.name.trim_end_matches(".service").split('@').next());
         }
         roots.extend(names.iter().filter_map(|name| configuration_around(&Path::new("/etc").join(name))));
+        let programs = self.definition.programs.iter().map(PathBuf::from);
+        roots.extend(programs.filter(|path| path.is_absolute() && !self.definition.provides(path)));
+        roots.retain(|root| !is_of_each_host(root) && !is_of_distribution(root));
         roots
     }
 }
 
 fn has_input_extension(path: &Path) -> bool {
     lists(INPUT_EXTENSIONS, &path.extension().unwrap_or_default().to_string_lossy())
+}
+
+fn is_of_each_host(path: &Path) -> bool {
+    path.strip_prefix("/etc").is_ok_and(|name| lists(OF_EACH_HOST, &name.to_string_lossy()))
+}
+
+fn is_of_distribution(path: &Path) -> bool {
+    OF_DISTRIBUTION.iter().any(|top| path.starts_with(top)) && !path.starts_with("/usr/lib/systemd/system")
+}
+
+/// Whether a container's mount has settings rather than data.
+fn is_configuration(path: &str) -> bool {
+    let path = Path::new(path);
+    let is_in_etc = configuration_around(path).is_some() && !is_of_each_host(path);
+    is_in_etc || has_input_extension(path) || path.ends_with("conf") || path.ends_with("conf.d")
 }
 
 fn is_program(path: &Path) -> bool {
@@ -258,5 +290,23 @@ mod tests {
             ["/usr/bin/node", "/srv/app.js"].map(PathBuf::from)
         );
         assert!(inputs("render > /etc/app.conf && app").is_empty());
+    }
+
+    #[test]
+    fn a_local_program_is_compared_and_the_identity_of_the_host_is_not() {
+        let spec =
+            WorkloadSpec::new("app", Kind::Singleton, &["/opt/app", "/etc/machine-id", "/usr/bin/node"]);
+        assert_eq!(
+            Vec::from_iter(Service::of_workload(&spec).configuration()),
+            ["/etc/app", "/opt/app"].map(PathBuf::from)
+        );
+    }
+
+    #[test]
+    fn only_mounts_with_settings_are_compared() {
+        assert!(["/etc/shop", "/srv/shop.yml", "/srv/proxy/conf.d"].into_iter().all(is_configuration));
+        assert!(
+            !["/etc", "/etc/localtime", "/etc/ssl/certs", "/mnt/photos"].into_iter().any(is_configuration)
+        );
     }
 }
