@@ -8,6 +8,8 @@ use crate::{
 };
 use bollard::{Docker, query_parameters::EventsOptions};
 use futures::StreamExt as _;
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
 use std::{
     collections::HashMap,
     time::{SystemTime, UNIX_EPOCH},
@@ -23,12 +25,16 @@ pub struct Network {
     pub workload: Option<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ImageState {
-    Missing,
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Image {
     /// It was built or loaded here, and no registry is known to have it.
-    Local,
-    Pulled,
+    pub is_local: bool,
+    pub architecture: Option<String>,
+    /// A checksum of its layers and settings.
+    pub content: Option<String>,
+    /// When it was built, in seconds since 1970.
+    pub created_s: Option<i64>,
 }
 
 pub struct Inventory(Docker);
@@ -54,12 +60,15 @@ impl Inventory {
         Ok(networks)
     }
 
-    pub async fn image(&self, name: &str) -> Result<ImageState, Error> {
-        Ok(match images::inspect(&self.0, name).await? {
-            None => ImageState::Missing,
-            Some(image) if image.repo_digests.as_ref().is_none_or(Vec::is_empty) => ImageState::Local,
-            Some(_) => ImageState::Pulled,
-        })
+    pub async fn image(&self, name: &str) -> Result<Option<Image>, Error> {
+        let Some(found) = images::inspect(&self.0, name).await? else { return Ok(None) };
+        let created = found.created.as_ref().and_then(|time| time.parse::<Timestamp>().ok());
+        Ok(Some(Image {
+            is_local: found.repo_digests.as_ref().is_none_or(Vec::is_empty),
+            content: images::content_of(&found),
+            created_s: created.map(Timestamp::as_second),
+            architecture: found.architecture,
+        }))
     }
 }
 

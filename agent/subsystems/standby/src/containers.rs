@@ -7,7 +7,7 @@ use cluster_core::{
     text::{Text, catalogue::standbys},
 };
 use holdfast_compose::project::{Installation, Project};
-use holdfast_docker::inventory::{ImageState, Inventory, Network};
+use holdfast_docker::inventory::{Image, Inventory, Network};
 use holdfast_secrets::Values;
 use std::{net::IpAddr, path::PathBuf, time::Duration};
 use tokio::time::timeout;
@@ -51,10 +51,11 @@ impl ProjectNeeds {
     }
 }
 
-/// The engine during one round. It is contacted only if a workload needs an answer.
+/// The container engine. It is contacted only if a workload needs an answer.
 #[derive(Default)]
 pub struct Engine {
     connection: Option<Result<Inventory, NoAnswer>>,
+    /// Valid for one round.
     networks: Option<Vec<Network>>,
 }
 
@@ -63,6 +64,20 @@ async fn answer<T, E>(request: impl Future<Output = Result<T, E>>) -> Result<T, 
 }
 
 impl Engine {
+    /// Keeps a working connection, because a new one makes the engine run several programs for their versions.
+    pub fn begin_round(&mut self) {
+        self.networks = None;
+        self.connection = self.connection.take().filter(Result::is_ok);
+    }
+
+    /// After a failure, the engine isn't asked again in this round.
+    fn note<T>(&mut self, answer: Result<T, NoAnswer>) -> Result<T, NoAnswer> {
+        if answer.is_err() {
+            self.connection = Some(Err(NoAnswer));
+        }
+        answer
+    }
+
     async fn inventory(&mut self) -> Result<&Inventory, NoAnswer> {
         if self.connection.is_none() {
             self.connection = Some(answer(Inventory::open()).await);
@@ -72,29 +87,28 @@ impl Engine {
 
     async fn networks(&mut self) -> Result<&[Network], NoAnswer> {
         if self.networks.is_none() {
-            self.networks = Some(answer(self.inventory().await?.networks()).await?);
+            let networks = answer(self.inventory().await?.networks()).await;
+            self.networks = Some(self.note(networks)?);
         }
         self.networks.as_deref().ok_or(NoAnswer)
     }
 
-    async fn image(&mut self, name: &str) -> Result<ImageState, NoAnswer> {
-        answer(self.inventory().await?.image(name)).await
+    /// `None` if the image is missing, or the workload isn't a single container.
+    pub async fn image(&mut self, spec: &WorkloadSpec) -> Result<Option<Image>, NoAnswer> {
+        let Some(container) = spec.driver.container() else { return Ok(None) };
+        let image = answer(self.inventory().await?.image(&container.image)).await;
+        self.note(image)
     }
 
-    /// Whether the workload is a single container whose image didn't come from a registry.
-    pub async fn has_local_image(&mut self, spec: &WorkloadSpec) -> Result<bool, NoAnswer> {
-        let Some(container) = spec.driver.container() else { return Ok(false) };
-        Ok(self.image(&container.image).await? == ImageState::Local)
-    }
-
-    /// `is_image_local`: the result of `has_local_image` on the running host.
+    /// `own` and `running` are the container's image on this host and on the running host.
     pub async fn problem_of_container(
         &mut self,
         container: &DockerSpec,
-        is_image_local: bool,
+        own: Option<&Image>,
+        running: Option<&Image>,
     ) -> Result<Option<Text>, NoAnswer> {
-        let cannot_pull = is_image_local || container.pull == Pull::Never;
-        if cannot_pull && self.image(&container.image).await? == ImageState::Missing {
+        let cannot_pull = running.is_some_and(|image| image.is_local) || container.pull == Pull::Never;
+        if cannot_pull && own.is_none() {
             return Ok(Some(standbys::IMAGE_MISSING.with(&[&container.image])));
         }
         let name = container.network.as_deref().unwrap_or("default");

@@ -38,6 +38,7 @@ pub struct Checker {
     setups: Setups,
     secrets: watch::Receiver<Arc<Values>>,
     packages: Packages,
+    engine: Engine,
     records: BTreeMap<String, Record>,
     /// Where the next round continues in the list of workloads.
     position: usize,
@@ -46,7 +47,15 @@ pub struct Checker {
 impl Checker {
     #[must_use]
     pub fn new(local: LocalNode, setups: Setups, secrets: watch::Receiver<Arc<Values>>) -> Self {
-        Self { local, setups, secrets, packages: Packages::default(), records: BTreeMap::new(), position: 0 }
+        Self {
+            local,
+            setups,
+            secrets,
+            packages: Packages::default(),
+            engine: Engine::default(),
+            records: BTreeMap::new(),
+            position: 0,
+        }
     }
 
     /// Runs until the agent exits. A file system that hangs delays only these checks.
@@ -84,9 +93,9 @@ impl Checker {
         self.fetch_references(&mut records).await;
         self.packages.forget_if_changed();
         let secrets = self.secrets.borrow().clone();
-        let mut engine = Engine::default();
+        self.engine.begin_round();
         for record in &mut records {
-            record.ask_managers(&secrets, &mut self.packages, &mut engine).await;
+            record.ask_managers(&secrets, &mut self.packages, &mut self.engine).await;
         }
         let guards = self.local.identity.data_dir.join("guards");
         let examined = holdfast_probes::thread::run(move || {

@@ -11,7 +11,11 @@ use crate::{
     service::Service,
     setup::{Comparison, Setup},
 };
-use cluster_core::{ledger::Concern, text::Text};
+use cluster_core::{
+    ledger::{Concern, Pull},
+    text::Text,
+};
+use holdfast_docker::inventory::Image;
 use holdfast_guard::state::State;
 use holdfast_node::observations::Observations;
 use holdfast_peer::setups::{Description, Setups};
@@ -47,7 +51,7 @@ struct Facts {
     service: Option<Service>,
     installed: Option<Installed>,
     project: Option<ProjectNeeds>,
-    has_local_image: Option<bool>,
+    image: Option<Image>,
     problem_of_engine: Option<Text>,
     checksums: Checksums,
     sockets: Sockets,
@@ -115,17 +119,22 @@ impl Record {
             facts.installed = packages.of(service.packaged_files()).await;
         }
         if matches!(role, Role::Runs { .. }) {
-            if facts.has_local_image.is_none() {
-                facts.has_local_image = engine.has_local_image(spec).await.ok();
+            // A later pull doesn't change the running container.
+            if facts.image.is_none() {
+                facts.image = engine.image(spec).await.ok().flatten();
             }
             return;
         }
         if facts.project.is_none() {
             facts.project = ProjectNeeds::read(spec, secrets);
         }
-        let is_image_local = self.reference.as_ref().is_some_and(|running| running.setup.has_local_image);
+        let Ok(image) = engine.image(spec).await else { return };
+        facts.image = image;
+        let running = self.reference.as_ref().and_then(|running| running.setup.image.as_ref());
         let answer = match (spec.driver.container(), &facts.project) {
-            (Some(container), _) => engine.problem_of_container(container, is_image_local).await,
+            (Some(container), _) => {
+                engine.problem_of_container(container, facts.image.as_ref(), running).await
+            }
             (_, Some(project)) => engine.problem_of_project(&spec.name, project).await,
             _ => Ok(None),
         };
@@ -151,7 +160,7 @@ impl Record {
             Err(why) => (Access::default(), spec.driver.unit().map(|_| why)),
         };
         let packages = facts.installed.as_ref().map(|installed| installed.packages.clone());
-        let mut own = Setup { packages, ..Setup::default() };
+        let mut own = Setup { packages, image: facts.image.clone(), ..Setup::default() };
         // Holdfast writes the configuration of a database.
         if !spec.storage.has_servers() && *role != Role::DistantStandby {
             let mut roots = service.configuration();
@@ -171,9 +180,12 @@ impl Record {
                 .update(listeners, || processes_of_service(&State::read(guards, (*instance)?).ok()?).ok());
             own.ports = facts.sockets.ports(spec, assigned_ports, listeners);
             own.network = listeners.network().to_owned();
-            own.has_local_image = facts.has_local_image == Some(true);
             self.outcome = Some(Outcome::Runs(Box::new(own)));
             return;
+        }
+        // The start would replace this host's image.
+        if spec.driver.container().is_some_and(|container| container.pull == Pull::Always) {
+            own.image = None;
         }
         let running = self.reference.as_ref().map(|reference| &reference.setup);
         let devices = facts.project.as_ref().map(|project| project.devices.as_slice()).unwrap_or_default();

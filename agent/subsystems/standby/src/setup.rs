@@ -7,6 +7,7 @@ use crate::{
     versions,
 };
 use cluster_core::text::{Text, catalogue::standbys};
+use holdfast_docker::inventory::Image;
 use serde::{Deserialize, Serialize};
 use std::{
     cmp::Ordering,
@@ -23,6 +24,8 @@ const FILES_NAMED: usize = 5;
 pub struct Setup {
     /// `None` if the package manager hasn't answered.
     pub packages: Option<BTreeMap<String, Package>>,
+    /// That of a single container.
+    pub image: Option<Image>,
     pub configuration: Listing,
     /// Those of `Service::inputs` that exist. Only the running host fills in this field and the following ones.
     pub inputs: BTreeSet<PathBuf>,
@@ -31,7 +34,6 @@ pub struct Setup {
     pub ports: BTreeSet<Port>,
     /// See `Listeners::network`.
     pub network: String,
-    pub has_local_image: bool,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -60,6 +62,16 @@ impl Setup {
                 downgrades.push(standbys::PACKAGE_OLDER.with(&[name, &own.version, &theirs.version]));
             } else if order != Ordering::Equal {
                 differences.push(standbys::PACKAGE_DIFFERS.with(&[name, &own.version, &theirs.version]));
+            }
+        }
+        if let (Some(own), Some(theirs)) = (&self.image, &running.image)
+            && own.architecture == theirs.architecture
+            && own.content != theirs.content
+        {
+            if own.created_s.is_some() && own.created_s < theirs.created_s {
+                downgrades.push(standbys::IMAGE_OLDER.text());
+            } else {
+                differences.push(standbys::IMAGE_DIFFERS.text());
             }
         }
         Comparison { downgrades: Some(downgrades), differences }
@@ -149,5 +161,18 @@ mod tests {
         assert_eq!(counts(setup("db-server", "11.0", &[])), (Some(0), 1));
         assert_eq!(counts(setup("other", "1", &[])), (Some(0), 1));
         assert_eq!(counts(Setup::default()), (None, 0));
+    }
+
+    #[test]
+    fn an_older_image_is_a_downgrade_only_with_other_content() {
+        let with_image = |content: &str, created_s: i64| {
+            let image =
+                Image { content: Some(content.to_owned()), created_s: Some(created_s), ..Image::default() };
+            Setup { image: Some(image), ..setup("db", "1", &[]) }
+        };
+        let compare = |own: Setup| own.compare(&with_image("a", 2), &Managed::default());
+        assert_eq!(compare(with_image("b", 1)).downgrades.unwrap(), [standbys::IMAGE_OLDER.text()]);
+        assert_eq!(compare(with_image("b", 3)).differences, [standbys::IMAGE_DIFFERS.text()]);
+        assert_eq!(compare(with_image("a", 1)), compare(with_image("a", 2)));
     }
 }

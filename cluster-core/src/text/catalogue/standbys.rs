@@ -23,4 +23,7 @@ templates! {
     7217 FILES_EXTRA "the configuration has {0}, which the running host lacks"
     7218 MORE_FILES "{0} and {1} more"
     7219 START_WOULD_FAIL "a start would probably fail, because {0}"
+    7220 IMAGE_OLDER "the image is older than that of the running container, so a failover would downgrade it"
+    7221 IMAGE_DIFFERS "the image differs from that of the running container, although it has the same tag"
+    7222 REFERENCE_MISSING "the configuration refers to {0}, which this host lacks and the running host has"
 }
