@@ -1,6 +1,9 @@
 //! Lists the configuration files of a service with their checksums. A file is read again only after it has changed.
 
-use crate::access::{Access, EXECUTE, READ};
+use crate::{
+    access::{Access, EXECUTE, READ},
+    mentions,
+};
 use holdfast_common::{mounts::resolve, stamp::Stamp};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -88,15 +91,32 @@ pub struct Listing {
 
 impl Listing {
     pub fn lacks(&self, path: &str) -> bool {
-        !self.files.contains_key(path) && self.searched.iter().any(|root| Path::new(path).starts_with(root))
+        !self.files.contains_key(path) && self.has_searched(Path::new(path))
+    }
+
+    pub fn has_searched(&self, path: &Path) -> bool {
+        self.searched.iter().any(|root| path.starts_with(root))
     }
 }
 
 /// The checksums of the last listing.
 #[derive(Debug, Default)]
-pub struct Checksums(BTreeMap<String, (Stamp, String)>);
+pub struct Checksums(BTreeMap<String, Content>);
+
+#[derive(Debug)]
+struct Content {
+    /// `None` if the file must be read again.
+    stamp: Option<Stamp>,
+    checksum: String,
+    mentions: Vec<PathBuf>,
+}
 
 impl Checksums {
+    /// The paths that the listed files refer to.
+    pub fn mentions(&self) -> BTreeSet<&PathBuf> {
+        self.0.values().flat_map(|content| &content.mentions).collect()
+    }
+
     pub fn list(&mut self, roots: &BTreeSet<PathBuf>, managed: &Managed, access: &Access) -> Listing {
         let earlier = std::mem::take(self);
         let mut search =
@@ -164,15 +184,17 @@ impl Search<'_> {
 
     fn checksum(&mut self, path: &str, about: &Metadata) -> Option<String> {
         let stamp = Stamp::of(about);
-        let checksum = match self.earlier.0.remove(path) {
-            Some((known, checksum)) if known == stamp => checksum,
-            _ if about.len() > CONTENT_BYTES => about.len().to_string(),
-            _ => holdfast_compose::checksum(&fs::read(path).ok()?),
+        let (checksum, mentions) = match self.earlier.0.remove(path) {
+            Some(known) if known.stamp == Some(stamp) => (known.checksum, known.mentions),
+            _ if about.len() > CONTENT_BYTES => (about.len().to_string(), Vec::new()),
+            _ => {
+                let bytes = fs::read(path).ok()?;
+                (holdfast_compose::checksum(&bytes), mentions::paths_in(&bytes))
+            }
         };
         let age = about.modified().ok().and_then(|time| time.elapsed().ok());
-        if age.is_none_or(|age| age >= SETTLED_AFTER) {
-            self.checksums.0.insert(path.to_owned(), (stamp, checksum.clone()));
-        }
+        let stamp = age.is_none_or(|age| age >= SETTLED_AFTER).then_some(stamp);
+        self.checksums.0.insert(path.to_owned(), Content { stamp, checksum: checksum.clone(), mentions });
         Some(checksum)
     }
 }

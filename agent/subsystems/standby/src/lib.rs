@@ -8,6 +8,7 @@ mod access;
 mod containers;
 mod duties;
 mod files;
+mod mentions;
 mod packages;
 mod ports;
 mod problems;

@@ -5,6 +5,7 @@ use crate::{
     containers::{Engine, ProjectNeeds},
     duties::{Duty, Role, provided_paths},
     files::{Checksums, Managed},
+    mentions::Mentions,
     packages::{Installed, Packages},
     ports::{Listeners, Sockets},
     problems::Search,
@@ -179,6 +180,11 @@ impl Record {
                 .sockets
                 .update(listeners, || processes_of_service(&State::read(guards, (*instance)?).ok()?).ok());
             own.ports = facts.sockets.ports(spec, assigned_ports, listeners);
+            // The configuration of a container refers to paths inside it.
+            if !spec.driver.capabilities().uses_containers {
+                own.mentions =
+                    Mentions::find(&facts.checksums.mentions(), &own.configuration, managed, &access);
+            }
             own.network = listeners.network().to_owned();
             self.outcome = Some(Outcome::Runs(Box::new(own)));
             return;
@@ -191,11 +197,22 @@ impl Record {
         let devices = facts.project.as_ref().map(|project| project.devices.as_slice()).unwrap_or_default();
         let search =
             Search { spec, service, devices, access: &access, managed, listeners, own: &own, running };
+        let comparison = running.map(|running| {
+            let mut comparison = own.compare(running, managed);
+            let paths = facts.checksums.mentions();
+            comparison.differences.extend(running.mentions.differences(
+                &paths,
+                &service.definition,
+                managed,
+                &access,
+            ));
+            comparison
+        });
         self.outcome = Some(Outcome::Checked {
             problem: problem_of_user
                 .or_else(|| search.first_problem())
                 .or_else(|| facts.problem_of_engine.clone()),
-            comparison: running.map(|running| own.compare(running, managed)),
+            comparison,
         });
     }
 

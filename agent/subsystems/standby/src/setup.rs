@@ -2,6 +2,7 @@
 
 use crate::{
     files::{Listing, Managed},
+    mentions::Mentions,
     packages::Package,
     ports::Port,
     versions,
@@ -31,6 +32,7 @@ pub struct Setup {
     pub inputs: BTreeSet<PathBuf>,
     /// The workload's files and data, as far as its user may enter the directories above them.
     pub reached: BTreeSet<PathBuf>,
+    pub mentions: Mentions,
     pub ports: BTreeSet<Port>,
     /// See `Listeners::network`.
     pub network: String,
@@ -105,7 +107,7 @@ fn file_differences(own: &Listing, running: &Listing, managed: &Managed) -> Vec<
     texts
 }
 
-fn named(paths: &[&String]) -> Text {
+pub fn named(paths: &[&String]) -> Text {
     let first: Vec<String> =
         paths.iter().take(FILES_NAMED).map(|path| path.replace(char::is_control, "?")).collect();
     match paths.len() - first.len() {
