@@ -14,10 +14,19 @@ impl Database<'_> {
             || (self.leading().is_some() && self.lacks_standby() && self.waits_for_standby())
     }
 
-    /// The node of the primary, if writes to its disk don't complete.
+    /// The node of the primary, if writes to its disk or its file system don't complete.
     #[must_use]
     pub fn stalled_primary(&self) -> Option<NodeId> {
-        self.leading().map(|(primary, _)| primary.node).filter(|node| self.is_stalled(*node))
+        self.leading()
+            .map(|(primary, _)| primary.node)
+            .filter(|node| self.is_stalled(*node) || self.is_frozen(*node))
+    }
+
+    /// Whether the volume's file system on this node is frozen. That causes no failover, because it can't be unmounted.
+    #[must_use]
+    pub fn is_frozen(&self, node: NodeId) -> bool {
+        let report = self.server(node).and_then(|server| server.report());
+        report.and_then(|report| report.volume.as_ref()).is_some_and(|volume| volume.is_frozen)
     }
 
     /// Whether a standby should receive the newest commits, and none does.

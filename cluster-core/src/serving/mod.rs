@@ -184,7 +184,10 @@ pub fn explain(ledger: &Ledger, workload: &Workload, index: u32, stage: Stage) -
     };
     let node = ledger.node_name(placement.node);
     match stage {
-        Stage::WritesBlocked => checks::WRITES_BLOCKED.with(&[&node]),
+        Stage::WritesBlocked => match Volume::of_service(ledger, &workload.spec.name) {
+            Some(volume) if volume.copies.is_frozen(placement.node) => checks::VOLUME_FROZEN.with(&[&node]),
+            Some(_) | None => checks::WRITES_BLOCKED.with(&[&node]),
+        },
         Stage::Stopping => checks::STILL_STOPPING.with(&[&node]),
         Stage::Waiting | Stage::Preparing => {
             checks::NOT_STARTED_ON.with(&[&node]).with_detail(&placement.detail)

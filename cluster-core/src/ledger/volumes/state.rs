@@ -129,6 +129,9 @@ pub struct VolumeReport {
     /// Roughly the capacity for which its host has space. Zero for a volume with `size`, and from a server of release 0.3.
     #[serde(default, skip_serializing_if = "is_default")]
     pub capacity_limit_bytes: u64,
+    /// `fsfreeze` or a snapshot tool blocks all writes to the mounted file system.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_frozen: bool,
 }
 
 /// A restore or an import waits for free space in the volume.
@@ -149,6 +152,9 @@ impl VolumeReport {
             self.is_corrupt = false;
             self.users_of_original.clear();
             self.verification.iter_mut().for_each(|verification| verification.findings = None);
+        }
+        if !Feature::ServingDeadlines.is_in(level) {
+            self.is_frozen = false;
         }
         if !Feature::RequestedGrowth.is_in(level) {
             self.space_request = None;

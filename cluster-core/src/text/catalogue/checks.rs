@@ -42,4 +42,5 @@ templates! {
     3337 INSTANCE_NOT_SERVING "Instance {3} of workload {0} hasn't served for {1}, because {2}; see `holdfast workload \
         show {0}`."
     3338 CONTAINER_PAUSED "the container is paused"
+    3339 VOLUME_FROZEN "its volume on {0} is frozen, which blocks all writes until `fsfreeze --unfreeze`"
 }

@@ -89,7 +89,13 @@ pub fn grow_online(device: &LoopDevice, root: &File, bytes: u64) -> Result<(), E
         .map(drop)
 }
 
-pub fn usage(device: &LoopDevice, root: &File) -> Result<VolumeUsage, Error> {
+/// The condition of a file system that is mounted for writing.
+pub struct Condition {
+    pub usage: VolumeUsage,
+    pub is_frozen: bool,
+}
+
+pub fn examine(device: &LoopDevice, root: &File) -> Result<Condition, Error> {
     let about = rustix::fs::fstatvfs(root).to("measure the volume")?;
     let percent = |free: u64, all: u64| (all.saturating_sub(free) * 100 / all.max(1)) as u32;
     let used_percent = percent(about.f_bavail, about.f_blocks).max(percent(about.f_favail, about.f_files));
@@ -98,7 +104,9 @@ pub fn usage(device: &LoopDevice, root: &File) -> Result<VolumeUsage, Error> {
     if found.has_errors {
         return Err(if found.is_corrupt { Error::CorruptFilesystem } else { Error::DamagedFilesystem });
     }
-    Ok(VolumeUsage { size_bytes: found.bytes, used_percent })
+    let usage = VolumeUsage { size_bytes: found.bytes, used_percent };
+    // A freeze empties the journal, and clears this flag until the thaw. A test write would block, and couldn't be killed.
+    Ok(Condition { usage, is_frozen: !found.needs_recovery })
 }
 
 /// Some of the files that have these blocks, relative to the service's directory. The file system may be mounted.

@@ -58,6 +58,7 @@ pub struct Progress {
     /// A service may have used it.
     pub was_mounted: bool,
     pub usage: Option<VolumeUsage>,
+    pub is_frozen: bool,
     /// The new name of the adopted directory.
     pub kept: Option<PathBuf>,
     /// As in `VolumeReport`.
@@ -273,8 +274,9 @@ impl Worker {
         let mut retry_at = Instant::now();
         loop {
             // Damage also makes the mount read-only, and is the more exact error.
-            let usage = ext4::usage(device, root)?;
+            let ext4::Condition { usage, is_frozen } = ext4::examine(device, root)?;
             self.check_mount(root)?;
+            self.state().progress.is_frozen = is_frozen;
             self.note_usage(usage);
             self.note_space_request();
             if Instant::now() >= retry_at {

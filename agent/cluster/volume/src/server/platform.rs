@@ -135,6 +135,7 @@ impl LocalCopy {
                 is_copied: progress.is_copied,
                 capacity_bytes: own_image.map_or(0, |process| process.report.capacity_bytes),
                 usage: progress.usage,
+                is_frozen: progress.is_frozen,
                 directory: self.directory.map(|(found, _)| found).filter(|_| is_new),
                 verification: process
                     .and_then(|process| self.affected_files.complete(&process.report, self.store.run.disk())),

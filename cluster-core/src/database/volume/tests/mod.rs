@@ -360,3 +360,17 @@ fn in_maintenance_only_the_last_primary_is_promoted() {
     story.settle();
     assert_eq!(story.volume().copies.roles.confirming, Confirming::Standby(N1));
 }
+
+#[test]
+fn a_volume_that_stays_frozen_raises_an_alert_and_does_not_move() {
+    let mut story = Story::replicated();
+    let generation = story.service_generation();
+    story.host(N2).is_frozen = true;
+    story.settle();
+    story.play.run(50_000);
+    assert_eq!(story.play.count("alert WorkloadDown: db is down, because its volume on n2 is frozen"), 1);
+    story.host(N2).is_frozen = false;
+    story.settle();
+    assert!(story.play.ledger.interruptions.is_empty());
+    assert_eq!(story.service_generation(), generation);
+}

@@ -25,6 +25,7 @@ pub struct Host {
     /// How often its image was replaced.
     pub rebuilds: u64,
     pub is_corrupt: bool,
+    pub is_frozen: bool,
     pub capacity_limit_bytes: u64,
     pub space_request: Option<SpaceRequest>,
     pub verification: Option<Verification>,
@@ -92,6 +93,7 @@ impl Host {
         let mut report = VolumeReport {
             usage: self.usage,
             is_corrupt: self.is_corrupt,
+            is_frozen: self.is_frozen,
             capacity_limit_bytes: self.capacity_limit_bytes,
             space_request: self.space_request,
             verification: self.verification.clone(),
