@@ -69,7 +69,7 @@ impl Stage {
         let may_transfer = is_new || is_restored;
         match self {
             Self::WritesBlocked => WRITES_RESUME_WITHIN_MS,
-            Self::Stopping => start_ms.max(spec.stops_within_ms()),
+            Self::Stopping => start_ms.max(spec.exits_within_ms()),
             Self::Waiting if may_transfer => start_ms.max(TRANSFER_MS),
             Self::Waiting => start_ms,
             Self::Preparing if may_transfer => start_ms.max(spec.prepares_within_ms()),
@@ -100,7 +100,9 @@ pub fn states(ledger: &Ledger, workload: &Workload) -> BTreeMap<u32, State> {
             Some(placement) if placement.evicted.is_none() => state_of_placed(ledger, workload, placement),
             _ if is_covered => State::Covered,
             Some(_) => State::Interrupted(Stage::Stopping),
-            None if slot.pinned.is_some() => State::Covered,
+            None if slot.pinned.is_some() && awaited_by_start(ledger, workload, slot).is_none() => {
+                State::Covered
+            }
             None => State::Interrupted(Stage::Waiting),
         };
         is_covered |= state != State::Covered;

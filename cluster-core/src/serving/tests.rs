@@ -3,8 +3,11 @@
 use super::*;
 use crate::{
     availability::{By, availability},
-    ledger::{Body, Exit, FEATURE_LEVEL, FailureState, Report, ServiceState, WorkloadSpec},
-    recovery::harness::{Play, WALL, replicas, singleton},
+    ledger::{Body, Exit, FEATURE_LEVEL, FailureState, Kind, Report, ServiceState, WorkloadSpec},
+    recovery::{
+        harness::{Play, WALL, replicas, singleton},
+        tests::data::with_data,
+    },
 };
 
 fn running(level: u16, specs: Vec<WorkloadSpec>) -> Play {
@@ -133,12 +136,7 @@ fn a_restart_that_hangs_in_its_stop_is_a_failure() {
 
 #[test]
 fn an_overdue_workload_still_waits_for_its_predecessor_whose_alert_covers_it() {
-    let web = WorkloadSpec { after: vec!["db".to_owned()], ..singleton("web") };
-    let mut play = running(FEATURE_LEVEL, vec![singleton("db"), web]);
-    report_readiness(&mut play, false);
-    play.commit(Body::WorkloadStopped { name: "web".into() });
-    play.run(20_000);
-    play.commit(Body::WorkloadStarted { name: "web".into() });
+    let mut play = waiting_for_db(singleton("web"));
     play.run(200_000);
     assert_eq!(play.where_is("web", 0), "nowhere");
     assert_eq!(play.ledger.unended_failures().count(), 2);
@@ -164,4 +162,29 @@ fn level_4_has_no_deadlines() {
     report_readiness(&mut play, false);
     play.run(200_000);
     assert!(play.ledger.interruptions.is_empty() && play.ledger.failures.is_empty());
+}
+
+#[test]
+fn a_backup_does_not_extend_the_deadline_of_a_stop() {
+    let play = running(FEATURE_LEVEL, vec![with_data()]);
+    assert_eq!(Stage::Stopping.deadline_ms(&play.ledger.workloads["db"], 0), 120_000);
+}
+
+/// `web` has just been started, and waits for `db`, which has been hanging for 20 s.
+fn waiting_for_db(web: WorkloadSpec) -> Play {
+    let web = WorkloadSpec { after: vec!["db".to_owned()], ..web };
+    let mut play = running(FEATURE_LEVEL, vec![singleton("db"), web]);
+    report_readiness(&mut play, false);
+    play.commit(Body::WorkloadStopped { name: "web".into() });
+    play.run(20_000);
+    play.commit(Body::WorkloadStarted { name: "web".into() });
+    play
+}
+
+#[test]
+fn a_daemon_that_waits_for_a_stopped_workload_raises_one_alert() {
+    let mut play = waiting_for_db(WorkloadSpec { kind: Kind::Daemon, ..replicas("web", 1) });
+    play.commit(Body::WorkloadStopped { name: "db".into() });
+    play.run(200_000);
+    assert_eq!(play.count("alert WorkloadDown: web"), 1, "{:#?}", play.trace);
 }

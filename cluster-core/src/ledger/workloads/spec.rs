@@ -299,10 +299,16 @@ impl WorkloadSpec {
     /// How long an instance may take to end after the order, with the steps around its end.
     #[must_use]
     pub fn stops_within_ms(&self) -> u64 {
-        let Hooks { pre_stop, post_stop, .. } = &self.hooks;
         let data = if self.storage.has_snapshots() { TRANSFER_MS } else { 0 };
+        self.exits_within_ms() + data
+    }
+
+    /// As [`WorkloadSpec::stops_within_ms`], but without the final snapshot.
+    #[must_use]
+    pub fn exits_within_ms(&self) -> u64 {
+        let Hooks { pre_stop, post_stop, .. } = &self.hooks;
         let drain = u64::try_from(self.drain_wait(true).as_millis()).unwrap_or_default();
-        drain + self.recovery.stop_timeout_ms + timeout_ms(pre_stop) + timeout_ms(post_stop) + data
+        drain + self.recovery.stop_timeout_ms + timeout_ms(pre_stop) + timeout_ms(post_stop)
     }
 
     /// How long the steps around the start of an instance may take.
