@@ -5,7 +5,10 @@ use crate::{
     database::{Database, volume::Volume},
     ids::NodeId,
     ledger::{InstanceState, Kind, Ledger, Mark, Node, Placement, Slot, Workload},
-    text::{Text, catalogue::relations},
+    text::{
+        Text,
+        catalogue::{general, relations},
+    },
 };
 
 fn existing<'l>(ledger: &'l Ledger, name: &str) -> Option<&'l Workload> {
@@ -36,6 +39,17 @@ pub fn awaited_by_start<'l>(ledger: &'l Ledger, workload: &Workload, slot: &Slot
     let mut earlier = workload.spec.after.iter().filter_map(|name| existing(ledger, name));
     let unready = earlier.find(|other| is_ordered && !is_ready(ledger, other));
     unready.or_else(|| partner(ledger, workload).filter(|partner| host_of(ledger, partner).is_none()))
+}
+
+/// Says that an instance waits for the workload `awaited`, and whether that is in maintenance.
+#[must_use]
+pub fn describe_wait(ledger: &Ledger, awaited: &str) -> Text {
+    let wait = relations::WAITS_FOR.with(&[&awaited]);
+    if ledger.maintenance.covers(awaited) {
+        general::ADVISED.with(&[&wait, &ledger.maintenance.describe(awaited)])
+    } else {
+        wait
+    }
 }
 
 /// The workload whose own change must be finished before this one's instances are replaced.

@@ -15,12 +15,14 @@ use crate::{
         CheckSpec, InstanceState, Ledger, Placement, READY_CHECK, ServiceStatus, Slot, TRANSFER_MS, Workload,
     },
     recovery::{
-        placement::is_candidate, places::is_excluded, relations::awaited_by_start,
+        placement::is_candidate,
+        places::is_excluded,
+        relations::{awaited_by_start, describe_wait},
         waits_for_data::why_it_waits,
     },
     text::{
         Text,
-        catalogue::{checks, records, relations},
+        catalogue::{checks, records},
     },
     time::WallTime,
 };
@@ -179,8 +181,12 @@ pub fn outage(ledger: &Ledger, name: &str, now: WallTime) -> Option<Outage> {
 pub fn explain(ledger: &Ledger, workload: &Workload, index: u32, stage: Stage) -> Text {
     let Some(slot) = workload.slots.get(&index) else { return checks::NOT_STARTED.text() };
     let Some(placement) = &slot.placement else {
-        let awaited = awaited_by_start(ledger, workload, slot)
-            .map(|other| relations::WAITS_FOR.with(&[&other.spec.name]));
+        let name = &workload.spec.name;
+        if slot.last != InstanceState::Pending && ledger.maintenance.covers(name) {
+            return checks::NOT_STARTED.text().with_detail(&ledger.maintenance.describe_wait(name));
+        }
+        let awaited =
+            awaited_by_start(ledger, workload, slot).map(|other| describe_wait(ledger, &other.spec.name));
         let why = why_it_waits(ledger, workload, slot).or(awaited);
         return checks::NOT_STARTED.text().with_detail(&why.unwrap_or_default());
     };

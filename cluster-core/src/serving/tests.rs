@@ -188,3 +188,15 @@ fn a_daemon_that_waits_for_a_stopped_workload_raises_one_alert() {
     play.run(200_000);
     assert_eq!(play.count("alert WorkloadDown: web"), 1, "{:#?}", play.trace);
 }
+
+#[test]
+fn an_alert_that_maintenance_mutes_does_not_cover_a_waiting_workload() {
+    let mut play = waiting_for_db(singleton("web"));
+    play.run(110_000);
+    assert_eq!(play.count("alert WorkloadDown: db"), 1);
+    play.commit(Body::MaintenanceBegun { workload: Some("db".into()), for_ms: 600_000 });
+    play.run(60_000);
+    let alert =
+        "alert WorkloadDown: web is down, because it hasn't started: waits for db; db is in maintenance";
+    assert_eq!(play.count(alert), 1, "{:#?}", play.trace);
+}

@@ -65,7 +65,10 @@ impl Evaluation<'_> {
         if slot.failure.is_some() || self.unplaceable.contains(&workload.spec.name, index) {
             return true;
         }
-        let awaited = awaited_by_start(self.view.ledger, workload, slot).filter(|_| slot.placement.is_none());
+        let ledger = self.view.ledger;
+        // The alerts of a workload in maintenance reach nobody.
+        let awaited = awaited_by_start(ledger, workload, slot)
+            .filter(|other| slot.placement.is_none() && !ledger.maintenance.covers(&other.spec.name));
         let mut critical =
             self.firing.values().filter(|alert| alert.severity == Severity::Critical && is_built_in(alert));
         critical.any(|alert| {

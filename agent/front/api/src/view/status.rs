@@ -234,7 +234,12 @@ impl ApiView<'_> {
 
     /// Gives at most one reason for each workload.
     fn check_workloads(&self, workloads: &[v1::Workload], verdict: &mut Verdict) {
-        for workload in workloads.iter().filter(|workload| !self.ledger.maintenance.covers(&workload.name)) {
+        for workload in workloads {
+            if self.ledger.maintenance.covers(&workload.name) {
+                // An outage may be the operator's work, so it is only a note.
+                verdict.reasons.extend(self.why_not_serving(&workload.name).map(|(_, text)| text));
+                continue;
+            }
             // Of two equally bad reasons the last one is chosen, which names all instances.
             let reasons = [self.why_not_serving(&workload.name), self.why_incomplete(workload)];
             if let Some((health, text)) = reasons.into_iter().flatten().max_by_key(|(health, _)| *health) {
