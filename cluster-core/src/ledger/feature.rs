@@ -154,6 +154,8 @@ features! {
     level 5 {
         /// The ledger records which copies of a volume are damaged.
         DamagedCopies,
+        /// An order to back up a volume is complete if the volume is still empty.
+        EmptyVolumeBackups,
         /// Hosts report differences from the running host, unreplicated writes and changed files.
         HostObservations,
         /// A service keeps the last good values of its secrets until it has accepted the new ones.

@@ -242,7 +242,21 @@ impl Ledger {
         };
         let stale = || reject(RejectionReason::Stale, format!("{name} {index} has other data by now"));
         let store = self.store_of(name);
+        let is_empty_volume = self.has(Feature::EmptyVolumeBackups)
+            && snapshot.is_none()
+            && error.is_none()
+            && self.workloads.get(name).is_some_and(|workload| workload.spec.storage.has_volume());
         let slot = self.slot_mut(name, *index).ok_or_else(stale)?;
+        // The slot doesn't track the data of a volume, so only the attempt is recorded.
+        let is_sender =
+            |placement: &Placement| placement.node == *node && placement.generation == *generation;
+        if is_empty_volume && slot.data.is_none() && slot.placement.as_ref().is_some_and(is_sender) {
+            let backup = slot.backup.get_or_insert_default();
+            backup.tried_at = Some(entry.now);
+            backup.ordered_at = None;
+            backup.error = None;
+            return Ok(Reply::Done);
+        }
         let error = error.as_ref().map(|error| error.clipped(SENTENCE_BYTES));
         if let Some(left) = slot.left.iter_mut().find(|left| left.generation == *generation) {
             left.error = error;

@@ -374,3 +374,23 @@ fn a_volume_that_stays_frozen_raises_an_alert_and_does_not_move() {
     assert!(story.play.ledger.interruptions.is_empty());
     assert_eq!(story.service_generation(), generation);
 }
+
+#[test]
+fn an_order_to_back_up_an_empty_volume_is_completed() {
+    let mut story = Story::new();
+    let snapshots = crate::recovery::tests::data::with_data().storage.snapshots().cloned().map(Box::new);
+    let storage = Storage::Volume { volume: Box::new(VolumeSpec::new(PATH, 3)), snapshots };
+    story.host(N2).directory = FILES;
+    story.order(applied(WorkloadSpec { storage, ..singleton(SERVICE) }));
+    story.settle();
+    let is_ordered = |story: &Story| {
+        story.play.ledger.slot(SERVICE, 0).unwrap().backup.as_ref().unwrap().ordered_at.is_some()
+    };
+    story.play.commit(Body::BackupOrdered { name: SERVICE.to_owned(), index: 0 });
+    assert!(is_ordered(&story));
+    let node = story.service_node().unwrap();
+    let generation = story.service_generation().unwrap();
+    let workload = SERVICE.to_owned();
+    story.play.commit(Body::DataSaved { workload, index: 0, node, generation, snapshot: None, error: None });
+    assert!(!is_ordered(&story));
+}
