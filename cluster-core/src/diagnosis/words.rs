@@ -4,7 +4,7 @@ use crate::{
     ledger::{Cause, Workload},
     text::{
         Text,
-        catalogue::{advice, causes, general},
+        catalogue::{advice, causes},
     },
 };
 
@@ -114,7 +114,6 @@ fn signal_name(number: i32) -> Option<&'static str> {
 /// Names the first of them, and counts the others.
 pub fn list(names: &[&str]) -> Text {
     const NAMED: usize = 4;
-    let named: Vec<Text> = names.iter().take(NAMED).map(|name| Text::literal(name)).collect();
-    let named = general::NAMES.join(&named);
-    if names.len() > NAMED { general::AND_MORE_NAMES.with(&[&named, &(names.len() - NAMED)]) } else { named }
+    let names: Vec<Text> = names.iter().map(|name| Text::literal(name)).collect();
+    Text::first_names(&names, NAMED)
 }

@@ -4,10 +4,11 @@ use super::{Standing, Survey};
 use crate::{
     database::{Database, volume::Volume},
     ids::NodeId,
-    ledger::{AgentState, Confirming, Ledger, Node, NodeState, Role, Scheduling, Workload},
+    ledger::{Confirming, Ledger, Node, NodeState, Role, Workload},
     recovery::{
+        Heard,
         obstacles::obstacle,
-        placement::{Reason, describe},
+        placement::{Reason, describe, why_unavailable},
         relations::partner,
         reservations::start_problem,
     },
@@ -199,7 +200,7 @@ impl Survey<'_> {
         {
             return Some(Cause::NoCopy);
         }
-        let state = self.why_unavailable(id, node, copies.is_some()).map(Cause::Placement);
+        let state = self.problem_of_state(id, node, copies.is_some()).map(Cause::Placement);
         let cause = match self.what_it_lacks(workload, id, node) {
             passing @ Some(Cause::Placement(Reason::Unexamined | Reason::Preparing)) => state.or(passing),
             lack => lack.or(state),
@@ -219,19 +220,16 @@ impl Survey<'_> {
         unfit.map(Cause::Placement).or_else(|| reported_problem(workload, node).map(|_| Cause::Obstacle))
     }
 
-    fn why_unavailable(&self, id: NodeId, node: &Node, has_copy: bool) -> Option<Reason> {
+    fn problem_of_state(&self, id: NodeId, node: &Node, has_copy: bool) -> Option<Reason> {
         if node.state != NodeState::Alive {
-            Some(Reason::Gone)
-        } else if node.stops || node.scheduling.is_drained() {
-            Some(if node.held_back.is_some() { Reason::Sick } else { Reason::Draining })
-        } else if node.agent.state != AgentState::Up {
-            Some(Reason::WithoutAgent)
-        } else if self.silent.contains(&id) {
-            Some(Reason::NotHeard)
-        } else if !node.epoch.is_short() {
-            Some(Reason::WithoutLease)
-        } else {
-            (node.scheduling == Scheduling::Quarantined && !has_copy).then_some(Reason::Quarantined)
+            return Some(Reason::Gone);
+        }
+        let heard = (!self.silent.contains(&id)).then_some(Heard::Alive);
+        // A drain stops the server of a copy.
+        let keeps_copy = has_copy && !node.scheduling.is_drained();
+        match why_unavailable(node, heard, node.epoch.is_short(), keeps_copy)? {
+            Reason::Draining if node.held_back.is_some() => Some(Reason::Sick),
+            reason => Some(reason),
         }
     }
 }

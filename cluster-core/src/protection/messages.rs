@@ -17,9 +17,7 @@ const CAUSES_MAX: usize = 8;
 
 fn first_names(mut names: Vec<String>) -> Text {
     names.sort();
-    let more = names.len().saturating_sub(NAMES_MAX);
-    names.truncate(NAMES_MAX);
-    if more == 0 { Text::names(&names) } else { general::AND_MORE_NAMES.with(&[&Text::names(&names), &more]) }
+    Text::first_names(&names, NAMES_MAX)
 }
 
 /// Takes hosts with what each says, and returns each text once, after the names of its hosts.

@@ -14,12 +14,10 @@ use crate::{
         Template, Text,
         catalogue::{general, protection},
     },
-    voters,
+    voters::{self, REDUNDANT_VOTERS},
 };
 use std::collections::BTreeSet;
 
-/// The fewest voters that keep a majority after the loss of one.
-const REDUNDANT_VOTERS: usize = 3;
 /// The most hosts whose exclusion is explained.
 const HOSTS_EXPLAINED: usize = 8;
 

@@ -469,10 +469,6 @@ fn why_not(
     let heard = view.live.heard.get(&id).copied();
     // A node that should get no other work still runs an instance that could only go on with older data elsewhere.
     let has_data = *place == DataPlace::Only(id);
-    let needs_long = || workload.is_some_and(|w| lease_for(view.ledger, &w.spec) == LeaseKind::Long);
-    // Each agent asks for its long lease as soon as feature level 3 is in force.
-    let has_lease = node.epoch.is_short() && (node.long_epoch.is_long() || !needs_long());
-    let has_agent = node.agent.state == AgentState::Up && !node.agent.process.stopped;
     if node.state != NodeState::Alive {
         Some(Reason::Gone)
     } else if node.profile.role != Role::Member {
@@ -491,12 +487,28 @@ fn why_not(
         Some(Reason::Unable)
     } else if !has_data && *place != DataPlace::Anywhere {
         Some(Reason::WithoutData)
-    } else if node.stops {
+    } else {
+        let needs_long = || workload.is_some_and(|w| lease_for(view.ledger, &w.spec) == LeaseKind::Long);
+        // Each agent asks for its long lease as soon as feature level 3 is in force.
+        let has_lease = node.epoch.is_short() && (node.long_epoch.is_long() || !needs_long());
+        why_unavailable(node, heard, has_lease, has_data)
+            .or_else(|| (!has_data && loads.is_stuck(id)).then_some(Reason::Busy))
+            .or_else(|| loads.why_unfit(view.ledger, workload?, id, node))
+    }
+}
+
+/// Why the state of a living node forbids a start. `has_data`: the instance has its newest data there.
+pub(crate) fn why_unavailable(
+    node: &Node,
+    heard: Option<Heard>,
+    has_lease: bool,
+    has_data: bool,
+) -> Option<Reason> {
+    let has_agent = node.agent.state == AgentState::Up && !node.agent.process.stopped;
+    if node.stops {
         Some(Reason::Draining)
     } else if has_data && has_lease && has_agent {
-        let is_heard = matches!(heard, Some(Heard::Alive | Heard::Sick));
-        let unfit = || workload.and_then(|workload| loads.why_unfit(view.ledger, workload, id, node));
-        if is_heard { unfit() } else { Some(Reason::NotHeard) }
+        (!matches!(heard, Some(Heard::Alive | Heard::Sick))).then_some(Reason::NotHeard)
     } else if node.scheduling == Scheduling::Quarantined {
         Some(Reason::Quarantined)
     } else if node.scheduling != Scheduling::Eligible {
@@ -507,12 +519,8 @@ fn why_not(
         Some(Reason::WithoutAgent)
     } else if heard == Some(Heard::Sick) {
         Some(Reason::Sick)
-    } else if heard != Some(Heard::Alive) {
-        Some(Reason::NotHeard)
-    } else if loads.is_stuck(id) {
-        Some(Reason::Busy)
     } else {
-        workload.and_then(|workload| loads.why_unfit(view.ledger, workload, id, node))
+        (heard != Some(Heard::Alive)).then_some(Reason::NotHeard)
     }
 }
 

@@ -54,6 +54,15 @@ impl Text {
         general::NAMES.join(names)
     }
 
+    /// Lists at most `most` names, and counts the others.
+    #[must_use]
+    pub fn first_names(names: &[impl ToText], most: usize) -> Self {
+        match names.len().saturating_sub(most) {
+            0 => Self::names(names),
+            more => general::AND_MORE_NAMES.with(&[&Self::names(&names[..most]), &more]),
+        }
+    }
+
     /// The summary of a built-in rule for logs. The rule's file has the template, so the caller fills it.
     #[must_use]
     pub fn of_log_rule(english: String, rule: &str, values: &[&str]) -> Self {

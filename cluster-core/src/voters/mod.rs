@@ -27,6 +27,8 @@ use core::time::Duration;
 use standing::{Standing, can_vote, standing};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The fewest voters that keep a majority after the loss of one.
+pub const REDUNDANT_VOTERS: usize = 3;
 /// The most voters, unless an operator asks for more.
 pub const VOTERS_MAX: u32 = 5;
 /// How long a dead voter keeps its vote while the others could lose one more and still have a majority.

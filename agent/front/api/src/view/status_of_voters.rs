@@ -8,13 +8,10 @@ use cluster_core::{
     ids::NodeId,
     ledger::{Feature, Node, NodeState, Scheduling},
     text::catalogue::{general, status},
-    voters,
+    voters::{self, REDUNDANT_VOTERS},
 };
 use holdfast_proto::v1;
 use std::collections::BTreeSet;
-
-/// The fewest voters that keep a majority after the loss of one.
-const REDUNDANT_VOTERS: usize = 3;
 
 impl ApiView<'_> {
     /// Reports voters that are down while there is a leader. The leader gives their votes to other nodes, if there are
