@@ -66,38 +66,48 @@ pub fn gaps<'a>(workloads: impl IntoIterator<Item = (&'a str, &'a Protection)>) 
     gaps.into_values().collect()
 }
 
-/// What the living hosts have observed about these workloads, unless it is a reason already. The most serious notes come first.
-#[must_use]
-pub fn notes<'l>(ledger: &'l Ledger, workloads: &Protections) -> BTreeMap<&'l str, Vec<Text>> {
-    let mut observed: BTreeMap<&str, Vec<(Concern, &String, &Text)>> = BTreeMap::new();
-    for node in ledger.nodes.values().filter(|node| node.state == NodeState::Alive) {
-        for (workload, all) in node.examination.iter().flat_map(|found| &found.observations) {
-            let Some(found) = workloads.get(workload) else { continue };
-            let names_hosts = found.needs_attention()
-                && found.reasons.iter().any(|reason| reason.has(protection::NO_SUCCESSOR));
-            let is_reason = |one: &HostObservation| {
-                found.reasons.contains(&one.text) || (names_hosts && one.concern == Concern::StartProblem)
-            };
-            let wanted = all.iter().filter(|one| !is_reason(one));
-            observed
-                .entry(workload)
-                .or_default()
-                .extend(wanted.map(|one| (one.concern, &node.profile.name, &one.text)));
+/// What the living hosts have observed, by workload, with the name of each host.
+#[derive(Debug)]
+pub struct Notes<'l>(BTreeMap<&'l str, Vec<(&'l str, &'l HostObservation)>>);
+
+impl<'l> Notes<'l> {
+    #[must_use]
+    pub fn of(ledger: &'l Ledger) -> Self {
+        let mut notes = Self(BTreeMap::new());
+        for node in ledger.nodes.values().filter(|node| node.state == NodeState::Alive) {
+            let host = node.profile.name.as_str();
+            for (workload, all) in node.examination.iter().flat_map(|found| &found.observations) {
+                notes.0.entry(workload).or_default().extend(all.iter().map(|one| (host, one)));
+            }
         }
+        notes
     }
-    let mut notes = BTreeMap::new();
-    for (workload, mut all) in observed {
-        all.sort_by_key(|(concern, ..)| *concern);
-        let grouped = by_hosts(all.into_iter().map(|(concern, host, text)| {
-            let is_problem = concern == Concern::StartProblem;
-            (host.clone(), if is_problem { standbys::START_WOULD_FAIL.with(&[text]) } else { text.clone() })
+
+    /// Leaves out what is a reason of the protection already. The most serious notes come first.
+    #[must_use]
+    pub fn about(&self, workload: &str, found: &Protection) -> Vec<Text> {
+        let names_hosts = found.needs_attention()
+            && found.reasons.iter().any(|reason| reason.has(protection::NO_SUCCESSOR));
+        let is_reason = |one: &HostObservation| {
+            found.reasons.contains(&one.text) || (names_hosts && one.concern == Concern::StartProblem)
+        };
+        let mut observed = self.0.get(workload).cloned().unwrap_or_default();
+        observed.retain(|(_, one)| !is_reason(one));
+        observed.sort_by_key(|(_, one)| one.concern);
+        let grouped = by_hosts(observed.into_iter().map(|(host, HostObservation { concern, text })| {
+            let is_problem = *concern == Concern::StartProblem;
+            (
+                host.to_owned(),
+                if is_problem { standbys::START_WOULD_FAIL.with(&[text]) } else { text.clone() },
+            )
         }));
-        notes.insert(
-            workload,
-            grouped.map(|(hosts, text)| protection::OBSERVED.with(&[&workload, &hosts, &text])).collect(),
-        );
+        grouped.map(|(hosts, text)| protection::OBSERVED.with(&[&workload, &hosts, &text])).collect()
     }
-    notes
+
+    #[must_use]
+    pub fn about_all(&self, workloads: &Protections) -> Vec<Text> {
+        workloads.iter().flat_map(|(name, found)| self.about(name, found)).collect()
+    }
 }
 
 /// What a change has taken from the protection of workloads.

@@ -2,10 +2,10 @@
 
 use super::{ApiView, status::Verdict};
 use cluster_core::{
-    ledger::{AgentState, Ledger},
+    ledger::{AgentState, Ledger, Workload},
     protection::{
         Protection, Protections, Reporting, State, Survey,
-        messages::{Gap, gaps, notes},
+        messages::{Gap, Notes, gaps},
     },
     text::{Text, catalogue::general},
 };
@@ -39,12 +39,24 @@ impl<'a> ApiView<'a> {
     /// Sets `protection` in each message. This reads all workloads of the ledger, so call it once for a list.
     pub fn add_protection(&self, workloads: &mut [v1::Workload]) -> Protections {
         let all = self.assess(workloads.iter().map(|shown| &shown.name));
-        let mut notes = notes(self.ledger, &all);
+        let notes = Notes::of(self.ledger);
         for shown in workloads {
-            let notes = notes.remove(shown.name.as_str()).unwrap_or_default();
-            shown.protection = all.get(&shown.name).map(|found| self.protection_message(found, &notes));
+            shown.protection = all
+                .get(&shown.name)
+                .map(|found| self.protection_message(found, &notes.about(&shown.name, found)));
         }
         all
+    }
+
+    /// Returns a function that does what [`ApiView::workload`] does. All its calls share one survey.
+    pub fn workload_converter(&self) -> impl Fn(&str, &Workload) -> v1::Workload {
+        let survey = self.protection_survey();
+        let notes = Notes::of(self.ledger);
+        move |name: &str, workload: &Workload| {
+            let found = survey.protection(workload);
+            let protection = Some(self.protection_message(&found, &notes.about(name, &found)));
+            v1::Workload { protection, ..self.workload_in_list(name, workload) }
+        }
     }
 
     fn protection_message(&self, found: &Protection, notes: &[Text]) -> v1::Protection {
@@ -69,7 +81,7 @@ impl<'a> ApiView<'a> {
         let all = self.assess(names);
         let risks = all.iter().filter(|(_, found)| found.needs_attention());
         let risks = gaps(risks.map(|(name, found)| (name.as_str(), found)));
-        let notes = notes(self.ledger, &all).into_values().flatten();
+        let notes = Notes::of(self.ledger).about_all(&all);
         risks.iter().map(Gap::describe).chain(notes).map(|text| sentence(&text)).collect()
     }
 
@@ -91,6 +103,6 @@ impl<'a> ApiView<'a> {
             let health = if gap.state == State::AtRisk { v1::Health::Degraded } else { v1::Health::Healthy };
             verdict.add(health, sentence(&gap.describe()));
         }
-        verdict.reasons.extend(notes(self.ledger, all).values().flatten().map(sentence));
+        verdict.reasons.extend(Notes::of(self.ledger).about_all(all).iter().map(sentence));
     }
 }

@@ -50,9 +50,7 @@ impl ApiView<'_> {
 
     #[must_use]
     pub fn workload(&self, name: &str, workload: &Workload) -> v1::Workload {
-        let mut shown = self.workload_in_list(name, workload);
-        self.add_protection(core::slice::from_mut(&mut shown));
-        shown
+        self.workload_converter()(name, workload)
     }
 
     /// Without its protection, which [`ApiView::add_protection`] adds to a whole list.

@@ -76,22 +76,11 @@ impl WorkloadService for WorkloadApi {
         let answer = |reading: &Reading<'_>, _: &Call, message: v1::ListWorkloadsRequest| {
             let page = reading.view(|view| {
                 let names: Vec<&String> = view.ledger.listed_workloads().map(|(name, _)| name).collect();
-                let show = |name: &&String| view.workload_in_list(name, &view.ledger.workloads[*name]);
-                let mut page = page::paginate(
-                    names,
-                    |name| (*name).clone(),
-                    message.page_size,
-                    &message.page_token,
-                    show,
-                )?;
-                view.add_protection(&mut page.items);
-                Ok::<_, Status>(page)
+                let convert = view.workload_converter();
+                let show = |name: &&String| convert(name, &view.ledger.workloads[*name]);
+                page::paginate(names, |name| (*name).clone(), message.page_size, &message.page_token, show)
             })?;
-            // With their protection, fewer workloads may fit.
-            let name = |workload: &v1::Workload| workload.name.clone();
-            let fitting = page::paginate(page.items, name, message.page_size, "", v1::Workload::clone)?;
-            let next_page_token = if fitting.next.is_empty() { page.next } else { fitting.next };
-            Ok(v1::ListWorkloadsResponse { workloads: fitting.items, next_page_token })
+            Ok(v1::ListWorkloadsResponse { workloads: page.items, next_page_token: page.next })
         };
         let forward = |channel, request| async move { at(channel).list_workloads(request).await };
         self.0.read(request, forward, answer).await
