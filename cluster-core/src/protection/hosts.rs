@@ -142,8 +142,8 @@ impl Survey<'_> {
     pub(super) fn candidates<'w>(&'w self, workload: &'w Workload) -> Box<dyn Iterator<Item = NodeId> + 'w> {
         let anchor = self.with_partners(workload).last().unwrap_or(workload);
         let Some(copies) = self.copies(anchor) else {
-            let listed = self.ledger.nodes.iter().filter(|(_, node)| node.state != NodeState::Left);
-            return Box::new(listed.map(|(id, _)| *id));
+            let require = &anchor.spec.placement.require;
+            return Box::new((0..).map_while(move |position| self.allowed_host(require, position)));
         };
         let confirming = self.confirming(anchor);
         Box::new(confirming.into_iter().chain(copies.nodes().filter(move |node| Some(*node) != confirming)))
@@ -165,7 +165,7 @@ impl Survey<'_> {
         workload: &'w Workload,
         id: NodeId,
     ) -> Option<Exclusion<'w>> {
-        self.exclusion(workload, id).inspect(|_| self.rejections.set(self.rejections.get() + 1))
+        self.exclusion(workload, id).inspect(|_| self.count_rejection())
     }
 
     pub(super) fn describe(&self, asked: &Workload, id: NodeId, exclusion: Exclusion<'_>) -> Text {

@@ -1,9 +1,10 @@
 //! If a workload's host were lost now, which hosts would take over, with all its data?
 //!
 //! The answer is a pure function of the ledger, the voters, and the nodes that aren't heard. It applies the leader's own
-//! rules of placement and succession. `hosts` judges one host, `room` the resources for all workloads of a lost host,
-//! `verdict` one workload, and `messages` words the results.
+//! rules of placement and succession. `allowed` finds the candidates, `hosts` judges one host, `room` distributes all
+//! workloads of a lost host, `verdict` judges one workload, and `messages` words the results.
 
+mod allowed;
 mod hosts;
 pub mod messages;
 mod room;
@@ -13,7 +14,7 @@ mod verdict;
 
 use crate::{
     ids::NodeId,
-    ledger::{AgentState, Ledger, NodeState},
+    ledger::{AgentState, Ledger, Node, NodeState},
     recovery::{circuit_breaker, node_loads::NodeLoads},
     text::Text,
 };
@@ -83,13 +84,16 @@ pub enum Standing {
 pub struct Survey<'l> {
     ledger: &'l Ledger,
     silent: BTreeSet<NodeId>,
-    /// The nodes that haven't left, with witnesses.
-    hosts: usize,
+    /// The nodes that haven't left, with witnesses, sorted by name.
+    hosts: Vec<(NodeId, &'l Node)>,
+    has_drained_host: bool,
     voters: Vec<BTreeSet<NodeId>>,
     are_moves_held: bool,
     loads: NodeLoads,
     /// For each host that was asked about, its workloads for which no room would be left.
     crowded_out: RefCell<BTreeMap<NodeId, BTreeSet<&'l str>>>,
+    /// By the condition of `placement.require`.
+    searches: RefCell<BTreeMap<String, allowed::Search>>,
     rejections: Cell<usize>,
 }
 
@@ -97,14 +101,19 @@ impl<'l> Survey<'l> {
     /// `silent`: the nodes that are alive in the ledger, but suspect or sick.
     #[must_use]
     pub fn new(ledger: &'l Ledger, silent: BTreeSet<NodeId>) -> Self {
+        let listed = ledger.nodes.iter().filter(|(_, node)| node.state != NodeState::Left);
+        let mut hosts: Vec<(NodeId, &Node)> = listed.map(|(id, node)| (*id, node)).collect();
+        hosts.sort_unstable_by_key(|&(_, node)| &node.profile.name);
         Self {
             ledger,
             silent,
-            hosts: ledger.nodes.values().filter(|node| node.state != NodeState::Left).count(),
+            has_drained_host: hosts.iter().any(|(_, node)| node.scheduling.is_drained()),
+            hosts,
             voters: Vec::new(),
             are_moves_held: circuit_breaker::state(ledger).engaged,
             loads: NodeLoads::of(ledger),
             crowded_out: RefCell::default(),
+            searches: RefCell::default(),
             rejections: Cell::default(),
         }
     }
@@ -126,6 +135,10 @@ impl<'l> Survey<'l> {
     #[must_use]
     pub fn is_exhausted(&self) -> bool {
         self.rejections.get() >= REJECTIONS_MAX
+    }
+
+    fn count_rejection(&self) {
+        self.rejections.set(self.rejections.get() + 1);
     }
 
     fn is_online(&self, id: NodeId) -> bool {

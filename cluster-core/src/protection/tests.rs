@@ -168,3 +168,17 @@ fn a_standby_with_a_start_problem_is_no_successor() {
     assert_eq!(assess(&play, "app").successors, [standbys[1]]);
     assert_forecast_holds(play);
 }
+
+#[test]
+fn restricted_workloads_share_their_search_for_hosts() {
+    for (require, rejections, state) in
+        [("name == 'n2'", 0, State::None), ("name == 'n1' || name == 'n2'", 1, State::Protected)]
+    {
+        let mut specs = ["app", "cache", "wiki"].map(singleton);
+        specs.iter_mut().for_each(|spec| spec.placement.require = require.to_owned());
+        let play = running(specs.into());
+        let survey = Survey::new(&play.ledger, [].into());
+        assert!(survey.all().values().all(|found| found.state == state), "{require}");
+        assert_eq!(survey.rejections.get(), rejections, "{require}");
+    }
+}

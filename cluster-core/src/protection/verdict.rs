@@ -67,8 +67,8 @@ impl Survey<'_> {
                 let command = self.ledger.maintenance.end_command(&workload.spec.name);
                 verdict(State::Suspended, Reporting::Elsewhere, protection::MAINTENANCE.with(&[&command]))
             }
-            _ if self.hosts == 1 => chosen(protection::ONE_HOST),
-            _ if self.hosts < REDUNDANT_VOTERS || voters::settings(self.ledger).count == 1 => {
+            _ if self.hosts.len() == 1 => chosen(protection::ONE_HOST),
+            _ if self.hosts.len() < REDUNDANT_VOTERS || voters::settings(self.ledger).count == 1 => {
                 verdict(State::None, Reporting::Elsewhere, protection::TOO_FEW_VOTERS.text())
             }
             _ if has_one_copy || self.stays_with_directory(workload) => chosen(protection::ONE_COPY),
@@ -228,8 +228,7 @@ impl Survey<'_> {
             }
             let reason = protection::NO_MAJORITY.with(&[&name()]);
             // Drained nodes get no vote.
-            let is_planned = group.iter().all(|id| self.is_online(*id))
-                && self.ledger.nodes.keys().any(|id| self.is_drained(*id));
+            let is_planned = group.iter().all(|id| self.is_online(*id)) && self.has_drained_host;
             return Err(verdict(
                 if is_planned { State::Suspended } else { State::AtRisk },
                 Reporting::Elsewhere,

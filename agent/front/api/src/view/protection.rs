@@ -2,6 +2,7 @@
 
 use super::{ApiView, status::Verdict};
 use cluster_core::{
+    alerting::rules::WORKLOAD_AT_RISK,
     ledger::{AgentState, Ledger, Workload},
     protection::{
         Protection, Protections, Reporting, State, Survey,
@@ -12,6 +13,7 @@ use cluster_core::{
 use holdfast_language::facts;
 use holdfast_node::snapshot::{ClusterSnapshot, LiveState};
 use holdfast_proto::v1;
+use std::collections::BTreeSet;
 
 /// The ledger may be a copy with a change that isn't made yet.
 #[must_use]
@@ -87,7 +89,17 @@ impl<'a> ApiView<'a> {
 
     fn assess<'n>(&self, names: impl Iterator<Item = &'n String>) -> Protections {
         let survey = self.protection_survey();
+        // A large cluster may exhaust the survey, so the risks that the leader has found come first.
+        let alerts = self
+            .ledger
+            .alerts
+            .values()
+            .filter(|alert| alert.name == WORKLOAD_AT_RISK && alert.ends_at.is_none());
+        let alerted: BTreeSet<&String> = alerts.filter_map(|alert| alert.labels.get("workload")).collect();
+        let mut names: Vec<&String> = names.collect();
+        names.sort_by_key(|name| !alerted.contains(name));
         names
+            .into_iter()
             .filter_map(|name| Some((name.clone(), survey.protection(self.ledger.workloads.get(name)?))))
             .collect()
     }
