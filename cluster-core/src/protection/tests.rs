@@ -182,3 +182,27 @@ fn restricted_workloads_share_their_search_for_hosts() {
         assert_eq!(survey.rejections.get(), rejections, "{require}");
     }
 }
+
+/// A workload on this host with port 80.
+fn web_server_on(play: &Play, node: NodeId) -> WorkloadSpec {
+    let mut spec = singleton(&format!("web-{}", play.name(node)));
+    spec.placement.require = format!("name == '{}'", play.name(node));
+    spec.ports.insert("http".to_owned(), 80);
+    spec
+}
+
+#[test]
+fn a_partner_moves_to_a_host_that_has_the_port_of_its_follower() {
+    for taken in 0..2 {
+        let mut proxy = follower();
+        proxy.ports.insert("http".to_owned(), 80);
+        let mut play = running(vec![singleton("app"), proxy]);
+        let mut servers: Vec<WorkloadSpec> =
+            others(&play).into_iter().map(|node| web_server_on(&play, node)).collect();
+        servers[1 - taken].ports.clear();
+        play.apply(servers);
+        play.run(10_000);
+        assert_eq!(assess(&play, "proxy").state, State::Protected);
+        assert_forecast_holds(play);
+    }
+}

@@ -105,8 +105,45 @@ impl NodeLoads {
         loads
     }
 
-    pub(super) fn followers_of(&self, workload: &str) -> impl Iterator<Item = &String> {
-        self.followers.get(workload).into_iter().flatten()
+    fn followers_of(&self, workload: &str) -> &[String] {
+        self.followers.get(workload).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether a workload that follows `partner`, directly or through others, couldn't join it on this node.
+    pub(crate) fn strands_follower(
+        &self,
+        ledger: &Ledger,
+        partner: &Workload,
+        id: NodeId,
+        node: &Node,
+    ) -> bool {
+        let mut cpu_millis = u64::from(partner.spec.resources.cpu_millis);
+        let mut memory_bytes = partner.spec.resources.memory_bytes;
+        let mut waiting: Vec<&String> = self.followers_of(&partner.spec.name).iter().collect();
+        while let Some(name) = waiting.pop() {
+            waiting.extend(self.followers_of(name).iter().filter(|next| **next != partner.spec.name));
+            let follower = &ledger.workloads[name];
+            if relations::would_be_stranded(ledger, follower, id, node) {
+                return true;
+            }
+            let spec = &follower.spec;
+            if !spec.is_service() || self.of_workload_on(name, id) > 0 {
+                continue;
+            }
+            cpu_millis += u64::from(spec.resources.cpu_millis);
+            memory_bytes = memory_bytes.saturating_add(spec.resources.memory_bytes);
+            let (free_cpu, free_memory) = self.free(id, node);
+            let is_full = cpu_millis > free_cpu || memory_bytes > free_memory;
+            if is_full || self.taken_port(spec, id).is_some() || self.rival_on(spec, id).is_some() {
+                return true;
+            }
+        }
+        false
+    }
+
+    fn taken_port(&self, spec: &WorkloadSpec, node: NodeId) -> Option<u16> {
+        let taken = self.ports.get(&node)?;
+        spec.ports.values().copied().find(|port| taken.contains_key(port))
     }
 
     /// A workload on this node that keeps `spec` away. The rules of others never keep a workload from its data: they leave.
@@ -296,10 +333,8 @@ impl NodeLoads {
         if spec.driver.unit().is_some() && self.of_workload_on(&spec.name, id) > 0 {
             return Some(Reason::UnitTaken);
         }
-        let taken = self.ports.get(&id);
-        let port = spec.ports.values().find(|port| taken.is_some_and(|taken| taken.contains_key(port)));
-        if let Some(port) = port {
-            return Some(Reason::PortTaken(*port));
+        if let Some(port) = self.taken_port(spec, id) {
+            return Some(Reason::PortTaken(port));
         }
         let (cpu, memory) = self.free(id, node);
         if u64::from(spec.resources.cpu_millis) > cpu {

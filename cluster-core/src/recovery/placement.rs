@@ -15,7 +15,6 @@ use super::{
     maintenance::last_host,
     node_loads::NodeLoads,
     obstacles::{Hindrance, hindrance},
-    relations::would_be_stranded,
     reservations::Reservations,
     unit_nodes::UnitNodes,
 };
@@ -272,9 +271,7 @@ pub fn choose(
             is_unprepared: slot
                 .and_then(|slot| slot.preparation.as_ref())
                 .is_some_and(|order| is_unprepared(order, *id)),
-            strands_follower: loads
-                .followers_of(workload)
-                .any(|name| would_be_stranded(ledger, &ledger.workloads[name], *id, node)),
+            strands_follower: found.is_some_and(|found| loads.strands_follower(ledger, found, *id, node)),
             rank_of_failure: slot.map_or(0, |slot| rank_of_failure(slot, moves, *id)),
             is_away,
             would_fail: reservations.would_fail,
