@@ -90,8 +90,7 @@ pub struct Survey<'l> {
     voters: Vec<BTreeSet<NodeId>>,
     are_moves_held: bool,
     loads: NodeLoads,
-    /// For each host that was asked about, its workloads for which no room would be left.
-    crowded_out: RefCell<BTreeMap<NodeId, BTreeSet<&'l str>>>,
+    forecasts: room::Forecasts<'l>,
     /// By the condition of `placement.require`.
     searches: RefCell<BTreeMap<String, allowed::Search>>,
     rejections: Cell<usize>,
@@ -112,7 +111,7 @@ impl<'l> Survey<'l> {
             voters: Vec::new(),
             are_moves_held: circuit_breaker::state(ledger).engaged,
             loads: NodeLoads::of(ledger),
-            crowded_out: RefCell::default(),
+            forecasts: room::Forecasts::default(),
             searches: RefCell::default(),
             rejections: Cell::default(),
         }

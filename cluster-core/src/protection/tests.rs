@@ -4,8 +4,9 @@ use super::{Protection, State, Survey};
 use crate::{
     alerting::rules::WORKLOAD_AT_RISK,
     ids::NodeId,
-    ledger::{Body, Concern, Examination, HostObservation, Obstacle, WorkloadSpec},
+    ledger::{Body, Concern, Examination, HostObservation, MoveAfter, Obstacle, WorkloadSpec},
     recovery::harness::{Play, replicas, singleton},
+    text::catalogue::protection,
 };
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -81,23 +82,46 @@ fn a_host_without_the_program_is_no_successor_of_the_workload_or_its_follower() 
     }
 }
 
-#[test]
-fn workloads_that_each_fit_may_not_fit_together() {
+/// The workloads run on n3, and each other host has room for one of them.
+fn crowded(mut specs: Vec<WorkloadSpec>) -> Play {
     let mut play = running(Vec::new());
     for node in [NODES[0], NODES[1]] {
         play.ledger.nodes.get_mut(&node).unwrap().profile.cpu_millis = 1_000;
         play.commit(Body::NodeDraining { node });
     }
-    let mut specs = ["app", "cache", "wiki"].map(singleton);
     specs.iter_mut().for_each(|spec| spec.resources.cpu_millis = 600);
-    play.apply(specs.into());
+    play.apply(specs);
     play.run(10_000);
-    assert_eq!(assess(&play, "wiki").state, State::Suspended);
+    assert_eq!(assess(&play, "app").state, State::Suspended);
     for node in [NODES[0], NODES[1]] {
         play.commit(Body::NodeUndrained { node });
     }
-    assert!(assess(&play, "wiki").needs_attention());
-    assert_forecast_holds(play);
+    play
+}
+
+#[test]
+fn workloads_that_each_fit_may_not_fit_together() {
+    let mut important = singleton("wiki");
+    important.priority = 90;
+    for (specs, left_over) in [
+        (vec![singleton("app"), singleton("cache"), singleton("wiki")], "wiki"),
+        (vec![singleton("app"), singleton("cache"), important], "cache"),
+        (vec![singleton("app"), follower()], "proxy"),
+    ] {
+        let play = crowded(specs);
+        assert!(assess(&play, left_over).needs_attention(), "{left_over}");
+        assert_forecast_holds(play);
+    }
+}
+
+#[test]
+fn a_follower_shares_the_limits_of_its_partner() {
+    let mut app = singleton("app");
+    app.recovery.move_after = MoveAfter::ConfirmedOff;
+    let mut play = running(vec![app, follower()]);
+    assert_eq!(assess(&play, "proxy").state, State::None);
+    play.commit(Body::MaintenanceBegun { workload: Some("app".to_owned()), for_ms: 30_000 });
+    assert!(assess(&play, "proxy").reasons.iter().any(|reason| reason.has(protection::MAINTENANCE)));
 }
 
 #[test]

@@ -77,26 +77,32 @@ impl Survey<'_> {
         })
     }
 
-    /// A workload with `placement.with` is no safer than its partner.
+    /// A workload with `placement.with` is no safer than its partners.
     fn check_partner(&self, workload: &Workload) -> Check {
-        let Some(anchor) = self.with_partners(workload).skip(1).last() else { return Ok(()) };
-        let name = &anchor.spec.name;
-        let successors =
-            self.check_choices(anchor).and_then(|()| self.check_risks(anchor)).map_err(|theirs| {
+        for partner in self.with_partners(workload).skip(1) {
+            if let Err(theirs) = self.check_choices(partner).and_then(|()| self.check_risks(partner)) {
                 let reporting =
                     if theirs.reporting == Reporting::Own { Reporting::Elsewhere } else { theirs.reporting };
-                verdict(theirs.state, reporting, protection::FOLLOWS.with(&[name]))
-            })?;
-        // A promotion doesn't consider followers.
-        if let Some(next) = self.confirming(anchor).filter(|next| successors.contains(next))
+                let mut found =
+                    verdict(theirs.state, reporting, protection::FOLLOWS.with(&[&partner.spec.name]));
+                found.reasons.extend(theirs.reasons.into_iter().take(1));
+                return Err(found);
+            }
+        }
+        Ok(())
+    }
+
+    /// A follower's successors don't help if its partner goes to another host.
+    fn check_next_host_of_partner(&self, workload: &Workload, lost: NodeId) -> Check {
+        if let Some(anchor) = self.with_partners(workload).skip(1).last()
+            && let Some(next) = self.next_host(anchor, lost)
             && let Some(exclusion) =
                 self.exclusion(workload, next).filter(|found| found.remedy() >= Remedy::Repair)
-            && self.hosts_of(workload).all(|host| host != next)
         {
-            let state = if exclusion.remedy() == Remedy::Repair { State::AtRisk } else { State::None };
+            let (state, reporting) = outlook(exclusion.remedy());
             let why = self.describe(workload, next, exclusion);
-            let reason = protection::STRANDED.with(&[name, &self.ledger.node_name(next), &why]);
-            return Err(verdict(state, Reporting::Own, reason));
+            let reason = protection::STRANDED.with(&[&anchor.spec.name, &self.ledger.node_name(next), &why]);
+            return Err(verdict(state, reporting, reason));
         }
         Ok(())
     }
@@ -181,7 +187,8 @@ impl Survey<'_> {
             excluded.extend(drained.map(|id| (*id, Exclusion::by_drain(workload))));
             return Err(self.without_successor(workload, excluded));
         }
-        match staying.into_iter().find(|host| self.is_crowded_out(workload, *host)) {
+        staying.iter().try_for_each(|host| self.check_next_host_of_partner(workload, *host))?;
+        match staying.into_iter().find(|host| self.is_crowded_out(workload, *host, &successors)) {
             Some(host) => {
                 let reason = protection::NO_ROOM.with(&[&self.ledger.node_name(host)]);
                 let (state, reporting) =
@@ -258,7 +265,9 @@ impl Survey<'_> {
                 Some(protection::STRICT)
             }
             _ if workload.spec.storage.moves_by_snapshots() => Some(protection::BACKUPS_ALONE),
-            _ if workload.spec.recovery.move_after == MoveAfter::ConfirmedOff
+            _ if self
+                .with_partners(workload)
+                .any(|one| one.spec.recovery.move_after == MoveAfter::ConfirmedOff)
                 && !self.hosts_of(workload).all(is_fenced) =>
             {
                 Some(protection::NEEDS_CONFIRMATION)

@@ -272,7 +272,7 @@ impl NodeLoads {
         self.load.get(&node).copied().unwrap_or(0)
     }
 
-    pub(super) fn of_workload_on(&self, workload: &str, node: NodeId) -> u32 {
+    pub(crate) fn of_workload_on(&self, workload: &str, node: NodeId) -> u32 {
         self.spread.get(workload).and_then(|nodes| nodes.get(&node)).copied().unwrap_or(0)
     }
 
@@ -289,6 +289,13 @@ impl NodeLoads {
         let (cpu, memory) = self.promised.get(&id).copied().unwrap_or_default();
         let free = |has: u64, promised: u64| if has == 0 { u64::MAX } else { has.saturating_sub(promised) };
         (free(node.profile.cpu_millis.into(), cpu), free(node.profile.memory_bytes, memory))
+    }
+
+    /// Whether the node has as much CPU and memory free as all instances on `other` were promised.
+    pub(crate) fn has_room_for_all_of(&self, other: NodeId, id: NodeId, node: &Node) -> bool {
+        let (cpu, memory) = self.promised.get(&other).copied().unwrap_or_default();
+        let (free_cpu, free_memory) = self.free(id, node);
+        cpu <= free_cpu && memory <= free_memory
     }
 
     /// Why the node isn't fit for this workload, apart from the node's own state.

@@ -537,7 +537,7 @@ pub fn is_first_start(placement: &Placement) -> bool {
 }
 
 /// FNV-1a over the input, then the finalizer of splitmix64, so that similar inputs get very different values.
-fn tie(ledger: &Ledger, workload: &str, index: u32, node: NodeId) -> u64 {
+pub(crate) fn tie(ledger: &Ledger, workload: &str, index: u32, node: NodeId) -> u64 {
     let seed = ledger.cluster.as_ref().map_or(0, |cluster| cluster.id.0);
     let bytes = seed.to_le_bytes().into_iter().chain(workload.bytes());
     let mut hash = crate::checksum::of(bytes.chain(index.to_le_bytes()).chain(node.0.to_le_bytes()));
