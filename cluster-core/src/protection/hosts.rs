@@ -51,6 +51,7 @@ enum Cause {
     NoCopy,
     CopyBehind,
     CopyImpaired,
+    ReplicaFailed,
 }
 
 impl<'w> Exclusion<'w> {
@@ -58,10 +59,15 @@ impl<'w> Exclusion<'w> {
         Self { workload, cause: Cause::Placement(Reason::Draining) }
     }
 
+    pub const fn by_failure(workload: &'w Workload) -> Self {
+        Self { workload, cause: Cause::ReplicaFailed }
+    }
+
     pub fn remedy(&self) -> Remedy {
         use Reason as R;
         match self.cause {
             Cause::NoCopy => Remedy::Nothing,
+            Cause::ReplicaFailed => Remedy::Return,
             Cause::Obstacle | Cause::CopyBehind | Cause::CopyImpaired => Remedy::Repair,
             Cause::Placement(reason) => match reason {
                 R::Unexamined | R::OtherUnexamined | R::Preparing | R::Busy => Remedy::Time,
@@ -177,6 +183,7 @@ impl Survey<'_> {
             Cause::NoCopy => protection::NO_COPY.text(),
             Cause::CopyBehind => protection::COPY_BEHIND.text(),
             Cause::CopyImpaired => protection::COPY_IMPAIRED.text(),
+            Cause::ReplicaFailed => protection::REPLICA_FAILED.text(),
         };
         if workload.spec.name == asked.spec.name {
             text

@@ -230,3 +230,25 @@ fn a_partner_moves_to_a_host_that_has_the_port_of_its_follower() {
         assert_forecast_holds(play);
     }
 }
+
+#[test]
+fn a_workload_that_fits_nowhere_gets_no_second_alert() {
+    let mut app = singleton("app");
+    app.resources.cpu_millis = 2_000;
+    let mut play = running(Vec::new());
+    for node in NODES {
+        play.ledger.nodes.get_mut(&node).unwrap().profile.cpu_millis = 1_000;
+    }
+    play.apply(vec![app]);
+    play.run(90_000);
+    assert_eq!((assess(&play, "app").state, alerts(&play)), (State::AtRisk, vec![]));
+}
+
+#[test]
+fn unreplicated_writes_are_no_risk_for_a_pinned_workload() {
+    let mut app = singleton("app");
+    app.placement.require = "name == 'n2'".to_owned();
+    let mut play = running(vec![app]);
+    play.commit(crate::recovery::reservations::report(play.id("n2"), "app", Concern::UnreplicatedWrites));
+    assert_eq!(assess(&play, "app").state, State::None);
+}

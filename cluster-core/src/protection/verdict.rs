@@ -113,11 +113,13 @@ impl Survey<'_> {
         if has_failed && workload.placed().all(|placed| placed.state != InstanceState::Running) {
             return Err(known_risk(protection::DOWN.text()));
         }
-        self.check_writes(workload, &hosts)?;
-        if let Some(copies) = self.copies(workload) {
-            self.check_copies(workload, &copies)?;
+        let copies = self.copies(workload).map_or(Ok(()), |copies| self.check_copies(workload, &copies));
+        let successors = copies.and_then(|()| self.find_successors(workload, &hosts));
+        // A pinned workload leaves no data behind.
+        if !successors.as_ref().is_err_and(|verdict| verdict.state == State::None) {
+            self.check_writes(workload, &hosts)?;
         }
-        let successors = self.find_successors(workload, &hosts)?;
+        let successors = successors?;
         hosts.iter().try_for_each(|host| self.check_cluster_without(*host))?;
         Ok(successors)
     }
@@ -185,7 +187,14 @@ impl Survey<'_> {
             let drained =
                 hosts.iter().filter(|id| self.is_drained(**id) && hosts.len() + successors.len() > 1);
             excluded.extend(drained.map(|id| (*id, Exclusion::by_drain(workload))));
-            return Err(self.without_successor(workload, excluded));
+            let failed = hosts.difference(&staying).filter(|id| !self.is_drained(**id));
+            excluded.extend(failed.map(|id| (*id, Exclusion::by_failure(workload))));
+            let mut found = self.without_successor(workload, excluded);
+            if hosts.is_empty() && successors.is_empty() && found.needs_attention() {
+                // It can't start at all, which has its own alert.
+                found.reporting = Reporting::Elsewhere;
+            }
+            return Err(found);
         }
         staying.iter().try_for_each(|host| self.check_next_host_of_partner(workload, *host))?;
         match staying.into_iter().find(|host| self.is_crowded_out(workload, *host, &successors)) {
@@ -200,8 +209,12 @@ impl Survey<'_> {
     }
 
     fn hosts_that_stay(&self, workload: &Workload, hosts: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
-        let working =
-            workload.placed().filter(|placed| hosts.len() == 1 || placed.state != InstanceState::Failed);
+        let working = workload.slots.values().filter_map(|slot| {
+            let placed = slot.placement.as_ref()?;
+            let has_failed = placed.state == InstanceState::Failed
+                || (slot.failure.is_some() && placed.state != InstanceState::Running);
+            (hosts.len() == 1 || !has_failed).then_some(placed)
+        });
         working.map(|placed| placed.node).filter(|id| hosts.contains(id) && !self.is_drained(*id)).collect()
     }
 

@@ -126,7 +126,8 @@ impl Volume<'_> {
     }
 
     /// A copy that `placement.require` excludes is meant to be only a copy.
-    fn why_standby_is_useless(&self, id: NodeId) -> Option<Text> {
+    #[must_use]
+    pub fn why_standby_is_useless(&self, id: NodeId) -> Option<Text> {
         let (primary, _) = self.copies.leading().filter(|(primary, _)| primary.node != id)?;
         let (service, node) = self.service().zip(self.copies.ledger.nodes.get(&id))?;
         let is_meant =

@@ -33,4 +33,5 @@ templates! {
     7029 RESOLVED "{0} is no longer at risk"
     7030 MORE_WARNINGS "`holdfast status` shows further workloads with less protection"
     7031 DOWN "it has failed, and no instance runs"
+    7040 REPLICA_FAILED "its replica has failed"
 }

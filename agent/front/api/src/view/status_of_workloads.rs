@@ -6,6 +6,7 @@ use super::{
     status::{Verdict, listed},
 };
 use cluster_core::{
+    database::volume::Volume,
     ids::NodeId,
     ledger::{Mark, Node, Workload},
     protection::Protections,
@@ -76,7 +77,7 @@ impl ApiView<'_> {
         }
     }
 
-    /// Says which hosts couldn't take over which workload, unless its protection has said that.
+    /// Says which hosts couldn't take over which workload, unless its protection, a note or its volume says that.
     pub(super) fn check_equipment(&self, protections: &Protections, verdict: &mut Verdict) {
         let ledger = self.ledger;
         let hosts: Vec<(&NodeId, &Node)> =
@@ -100,20 +101,36 @@ impl ApiView<'_> {
             .listed_workloads()
             .filter(|(name, _)| protections.get(*name).is_none_or(|found| !found.needs_attention()))
             .filter(|(_, workload)| workload.desired() > 0 && is_concerned(workload));
+        // The workloads that the same hosts couldn't start for the same cause.
+        let mut groups: BTreeMap<(Vec<&String>, Text), Vec<&String>> = BTreeMap::new();
         for (name, workload) in concerned.take(WORKLOADS_EXAMINED) {
-            let mut by_cause: BTreeMap<String, (Text, Vec<&String>)> = BTreeMap::new();
-            for (id, node) in hosts.iter().filter(|(_, node)| start_problem(node, name).is_none()) {
+            let volume = Volume::of_service(ledger, name);
+            let is_reported = |id: NodeId, node: &Node| {
+                start_problem(node, name).is_some()
+                    || volume.as_ref().is_some_and(|volume| {
+                        volume.copies.workload.has_copy_on(id) && volume.why_standby_is_useless(id).is_some()
+                    })
+            };
+            let mut by_cause: BTreeMap<Text, Vec<&String>> = BTreeMap::new();
+            for (id, node) in hosts.iter().filter(|(id, node)| !is_reported(**id, node)) {
                 if let Some(why) = self
                     .what_it_lacks(workload, **id, node)
                     .filter(|_| fulfils(&workload.spec.placement.require, node))
                 {
-                    by_cause.entry(why.to_string()).or_insert((why, Vec::new())).1.push(&node.profile.name);
+                    by_cause.entry(why).or_default().push(&node.profile.name);
                 }
             }
-            for (why, mut names) in by_cause.into_values() {
+            for (why, mut names) in by_cause {
                 names.sort();
-                verdict.reasons.push(status::CANNOT_TAKE_OVER.with(&[&listed(&names), name, &why]));
+                groups.entry((names, why)).or_default().push(name);
             }
+        }
+        for ((names, why), workloads) in groups {
+            verdict.reasons.push(status::CANNOT_TAKE_OVER.with(&[
+                &listed(&names),
+                &listed(&workloads),
+                &why,
+            ]));
         }
     }
 
