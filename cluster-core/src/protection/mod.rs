@@ -15,7 +15,7 @@ mod verdict;
 use crate::{
     ids::NodeId,
     ledger::{AgentState, Ledger, Node, NodeState},
-    recovery::{circuit_breaker, node_loads::NodeLoads},
+    recovery::{self, LiveView, RecoveryView, circuit_breaker, node_loads::NodeLoads},
     text::Text,
 };
 use core::cell::{Cell, RefCell};
@@ -25,6 +25,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const SUCCESSORS_MAX: usize = 8;
 /// A survey assesses no further workload once it has found this many hosts unsuitable.
 const REJECTIONS_MAX: usize = 20_000;
+/// A plan compares each waiting instance with each host, so a survey of more hosts makes none.
+const PLANNED_HOSTS_MAX: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum State {
@@ -128,6 +130,33 @@ impl<'l> Survey<'l> {
     pub fn all(&self) -> Protections {
         let workloads = self.ledger.listed_workloads().take_while(|_| !self.is_exhausted());
         workloads.map(|(name, workload)| (name.clone(), self.protection(workload))).collect()
+    }
+
+    /// As [`Survey::all`], once the instances that wait for a host have taken their ports and resources.
+    #[must_use]
+    pub fn all_after_placements(mut self, live: &LiveView) -> Protections {
+        let ledger = self.ledger;
+        let mut all = self.all();
+        if self.hosts.len() > PLANNED_HOSTS_MAX {
+            return all;
+        }
+        let mut planned = BTreeSet::new();
+        for ((name, _), host) in recovery::plan(&RecoveryView { ledger, live }) {
+            if let Ok(host) = host {
+                self.loads.reserve(&ledger.workloads[&name], host);
+                planned.insert(name);
+            }
+        }
+        if !planned.is_empty() {
+            self.forecasts = room::Forecasts::default();
+            self.rejections.set(0);
+            // A planned workload would seem to be in its own way.
+            let is_planned = |name: &String| {
+                self.with_partners(&ledger.workloads[name]).any(|one| planned.contains(&one.spec.name))
+            };
+            all.extend(self.all().into_iter().filter(|(name, _)| !is_planned(name)));
+        }
+        all
     }
 
     /// Whether further workloads need another survey.

@@ -1,6 +1,6 @@
 //! Compares the protection with what the leader really does after a loss.
 
-use super::{Protection, State, Survey};
+use super::{Protection, State, Survey, messages::losses};
 use crate::{
     alerting::rules::WORKLOAD_AT_RISK,
     ids::NodeId,
@@ -251,4 +251,18 @@ fn unreplicated_writes_are_no_risk_for_a_pinned_workload() {
     let mut play = running(vec![app]);
     play.commit(crate::recovery::reservations::report(play.id("n2"), "app", Concern::UnreplicatedWrites));
     assert_eq!(assess(&play, "app").state, State::None);
+}
+
+#[test]
+fn new_workloads_that_take_the_port_on_all_successors_are_a_loss() {
+    let mut app = singleton("app");
+    app.ports.insert("http".to_owned(), 80);
+    let mut play = running(vec![app]);
+    let assess_all = |play: &Play| Survey::new(&play.ledger, [].into()).all_after_placements(&play.live);
+    let before = assess_all(&play);
+    let servers = others(&play).into_iter().map(|node| web_server_on(&play, node)).collect();
+    play.apply(servers);
+    let lost: Vec<String> =
+        losses(&before, &assess_all(&play)).into_iter().flat_map(|gap| gap.workloads).collect();
+    assert_eq!(lost, ["app"]);
 }

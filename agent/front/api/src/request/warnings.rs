@@ -1,6 +1,7 @@
 //! Tells the sender of any change which workloads it has left with less protection.
 
 use super::leader::Api;
+use crate::workload::plan::heard;
 use cluster_core::{
     protection::{Protections, messages::losses},
     text::catalogue::protection,
@@ -18,7 +19,8 @@ impl Api {
     /// `None` in a large cluster.
     pub(super) fn protections(&self) -> Option<Protections> {
         self.with_view(|view| {
-            (view.ledger.workloads.len() <= WORKLOADS_MAX).then(|| view.protection_survey().all())
+            (view.ledger.workloads.len() <= WORKLOADS_MAX)
+                .then(|| view.protection_survey().all_after_placements(&heard(view.live)))
         })
     }
 

@@ -189,7 +189,9 @@ fn add_lost_protection(
     live: &ClusterSnapshot,
     planned: &mut [v1::PlannedChange],
 ) {
-    for gap in losses(&survey(before, live).all(), &survey(after, live).all()) {
+    let heard = heard(live);
+    let assess = |ledger: &Ledger| survey(ledger, live).all_after_placements(&heard);
+    for gap in losses(&assess(before), &assess(after)) {
         let concerned = planned.iter().position(|change| gap.workloads.first() == Some(&change.workload));
         if let Some(change) =
             planned.get_mut(concerned.unwrap_or_default()).filter(|change| !change.cannot_start)
