@@ -107,7 +107,7 @@ impl<'a> ApiView<'a> {
     /// Must follow the other checks. A risk with a reason of its own, such as a dead node, is repeated only if the cluster
     /// would otherwise count as healthy.
     pub(super) fn check_protection(&self, all: &Protections, verdict: &mut Verdict) {
-        let is_healthy = verdict.is_healthy();
+        let is_healthy = verdict.is_healthy() && !all.values().any(Protection::needs_attention);
         let stated = all.iter().filter(|(_, found)| {
             found.reporting == Reporting::Own || (is_healthy && found.state == State::AtRisk)
         });

@@ -3,7 +3,10 @@
 use crate::sentence;
 use cluster_core::{
     protection::Standing,
-    text::{Text, catalogue::protection::NO_SUCCESSOR},
+    text::{
+        Text,
+        catalogue::{protection::NO_SUCCESSOR, standbys::START_WOULD_FAIL},
+    },
 };
 use holdfast_language::facts;
 use holdfast_proto::v1::Workload;
@@ -63,7 +66,10 @@ impl Standings {
             // The further reasons would repeat the groups.
             reasons.truncate(1);
         }
-        let notes = facts::texts(&protection.notes, &protection.notes_facts);
+        let mut notes = facts::texts(&protection.notes, &protection.notes_facts);
+        if explains_all_hosts {
+            notes.retain(|note| !note.has(START_WOULD_FAIL));
+        }
         context! {
             reasons => reasons.iter().map(sentence::value).collect::<Value>(),
             notes => notes.iter().take(room.notes).map(sentence::value).collect::<Value>(),
