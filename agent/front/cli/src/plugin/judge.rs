@@ -126,6 +126,7 @@ pub fn workload(workload: &Workload, status: &GetStatusResponse, limits: &Limits
     let risk = workload.protection.as_ref().filter(|found| found.state() == ProtectionState::AtRisk);
     let (state, text) = match risk.filter(|_| state == State::Ok && limits.warning.is_none()) {
         Some(risk) => (State::Warning, format!("{text}; {}", protection::summary(risk))),
+        None if workload.maintenance_until.is_some() => (state, format!("{text}; it is in maintenance mode")),
         None => (state, text),
     };
     let details = workload.instances.iter().map(|instance| {
