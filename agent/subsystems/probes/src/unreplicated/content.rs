@@ -4,7 +4,7 @@ use holdfast_common::mounts::database_file;
 use std::{ffi::OsStr, path::Path};
 
 /// Directories of the system and of package managers.
-const SYSTEM: [&str; 15] = [
+const SYSTEM: [&str; 20] = [
     "/run",
     "/var/run",
     "/var/lock",
@@ -13,17 +13,26 @@ const SYSTEM: [&str; 15] = [
     "/lib",
     "/usr/bin",
     "/usr/sbin",
-    "/usr/lib",
-    "/usr/local/lib",
+    "/usr/lib/sysimage",
+    "/usr/local/bin",
     "/usr/share/doc",
     "/var/lib/apt",
     "/var/lib/dpkg",
     "/var/lib/rpm",
+    "/var/lib/dnf",
+    "/var/lib/yum",
+    "/var/lib/ucf",
+    "/var/lib/logrotate",
+    "/var/lib/systemd",
     "/var/log/journal",
 ];
+/// Package managers write here, but some services also keep their data here. So only open files count.
+const LIBRARIES: [&str; 2] = ["/usr/lib", "/usr/local/lib"];
 const PACKAGES: [&str; 2] = ["node_modules", "site-packages"];
 /// The last word in the name of a directory, as in `client_temp`.
-const TEMPORARY_DIRECTORIES: [&str; 7] = ["tmp", "temp", "cache", "caches", "pycache", "cacache", "locks"];
+const TEMPORARY_DIRECTORIES: [&str; 5] = ["temp", "tmpdir", "cachedir", "caches", "locks"];
+/// The last letters in the name of a directory, as in `mysqltmp` and `__pycache__`.
+const TEMPORARY_ENDINGS: [&str; 2] = ["tmp", "cache"];
 /// The last word in the name of a file.
 const TEMPORARY_FILES: [&str; 11] =
     ["tmp", "temp", "cache", "pid", "lock", "lck", "shm", "swp", "ibtmp1", "heartbeat", "viminfo"];
@@ -31,7 +40,19 @@ const TEMPORARY_FILES: [&str; 11] =
 const TEMPORARY_PREFIXES: [&str; 3] = ["sess_", "cache.", "tmp."];
 /// Servers compile templates at their first use.
 const CODE: [&str; 6] = ["pyc", "class", "java", "jar", "php", "so"];
-const LOG_WORDS: [&str; 5] = ["log", "logs", "logfile", "stdout", "stderr"];
+const LOG_WORDS: [&str; 11] = [
+    "log",
+    "logs",
+    "logfile",
+    "logfiles",
+    "logrotate",
+    "accesslog",
+    "errorlog",
+    "slowlog",
+    "syslog",
+    "stdout",
+    "stderr",
+];
 const LOG_EXTENSIONS: [&str; 3] = ["out", "err", "trace"];
 /// Logs that are neither text nor a journal.
 const PACKED_LOGS: [&str; 9] = ["gz", "xz", "bz2", "zst", "zip", "wtmp", "btmp", "lastlog", "faillog"];
@@ -59,11 +80,20 @@ fn ends_in(name: &OsStr, list: &[&str]) -> bool {
     words(name).next_back().is_some_and(|word| is_one_of(word, list))
 }
 
-pub fn is_disposable_directory(path: &Path) -> bool {
+fn is_temporary_directory(name: &OsStr) -> bool {
+    let last_word = words(name).next_back().unwrap_or_default().to_ascii_lowercase();
+    is_one_of(&last_word, &TEMPORARY_DIRECTORIES)
+        || TEMPORARY_ENDINGS.iter().any(|ending| last_word.ends_with(*ending))
+}
+
+/// Whether the closed files of a directory are examined.
+pub fn is_searched(directory: &Path) -> bool {
+    !is_disposable_directory(directory) && !LIBRARIES.iter().any(|library| directory.starts_with(library))
+}
+
+fn is_disposable_directory(path: &Path) -> bool {
     SYSTEM.iter().any(|system| path.starts_with(system))
-        || path
-            .iter()
-            .any(|name| ends_in(name, &TEMPORARY_DIRECTORIES) || PACKAGES.iter().any(|known| name == *known))
+        || path.iter().any(|name| is_temporary_directory(name) || PACKAGES.iter().any(|known| name == *known))
 }
 
 /// Whether the path alone shows that a file isn't data.
@@ -89,10 +119,15 @@ pub fn of(path: &Path, head: &[u8]) -> Content {
     }
 }
 
+/// A date or a number may follow the word.
+fn mentions_logs(path: &Path) -> bool {
+    words(path.as_os_str()).any(|word| is_one_of(word.trim_end_matches(char::is_numeric), &LOG_WORDS))
+}
+
 /// Many databases name their binary journals like logs.
 fn is_log(path: &Path, head: &[u8]) -> bool {
-    let has_name_of_log = words(path.as_os_str()).any(|word| is_one_of(word, &LOG_WORDS))
-        || path.extension().is_some_and(|extension| ends_in(extension, &LOG_EXTENSIONS));
+    let has_name_of_log =
+        mentions_logs(path) || path.extension().is_some_and(|extension| ends_in(extension, &LOG_EXTENSIONS));
     has_name_of_log && (is_text(head) || ends_in(path.as_os_str(), &PACKED_LOGS))
 }
 
@@ -123,6 +158,13 @@ mod tests {
             ("/opt/app/error_log.1", b"\x1b[31m\xb4\xed\xce\xf3\n", Disposable),
             ("/var/log/truncated", b"\0\0\0\0started\n", Disposable),
             ("/app/logs/app.1.gz", b"\x1f\x8b\x08\0", Disposable),
+            ("/var/www/accesslog", b"GET /\n", Disposable),
+            ("/app/log20270102.txt", b"started\n", Disposable),
+            ("/var/lib/logrotate.status", b"logrotate state\n", Disposable),
+            ("/var/lib/pagecache/0a1b", b"\x05\0\0\0", Disposable),
+            ("/app/__pycache__/a", b"a", Disposable),
+            ("/var/log/mysql/ib_logfile0", b"Phys\0\0\0\0", OtherData),
+            ("/usr/lib/app/app.db", b"SQLite format 3\0", Database),
             ("/app/nohup.out", b"started\n", Disposable),
             ("/data/app.db-shm", b"\0\x01", Disposable),
             ("/var/cache/app/index.db", b"SQLite format 3\0", Disposable),

@@ -87,7 +87,7 @@ impl Search<'_> {
             private.map(|mount| (mount.point.clone(), self.files_of(mount))).collect();
         let mut entries = 0;
         while let Some((directory, on_host)) = directories.pop_front() {
-            if content::is_disposable_directory(&directory) || !self.stays_on_host(&directory) {
+            if !content::is_searched(&directory) || !self.stays_on_host(&directory) {
                 continue;
             }
             for entry in fs::read_dir(on_host).into_iter().flatten().flatten() {
