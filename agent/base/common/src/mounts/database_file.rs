@@ -5,7 +5,7 @@ use std::{
     fs::File,
     io::{self, Read as _},
     os::fd::AsRawFd as _,
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 const HEAD_BYTES: u64 = 512;
@@ -13,7 +13,11 @@ const EXTENSIONS: [&str; 8] = ["db", "db3", "sqlite", "sqlite3", "duckdb", "ibd"
 /// What SQLite and DuckDB append to the name of a database.
 const JOURNAL_SUFFIXES: [&str; 3] = ["-wal", "-journal", ".wal"];
 /// The first bytes of an SQLite database, a binlog, and both forms of an append-only file of Redis.
-const SIGNATURES: [&[u8]; 4] = [b"SQLite format 3\0", b"\xfebin", b"REDIS00", b"*2\r\n$6\r\nSELECT"];
+const SIGNATURES: [&[u8]; 4] = [SQLITE_SIGNATURE, b"\xfebin", b"REDIS00", b"*2\r\n$6\r\nSELECT"];
+const SQLITE_SIGNATURE: &[u8] = b"SQLite format 3\0";
+/// The byte of SQLite's header that tells WAL mode from a rollback journal.
+const SQLITE_MODE_AT: usize = 18;
+const SQLITE_WAL_MODE: u8 = 2;
 /// A Bolt database has no journal.
 const BOLT_SIGNATURE: [u8; 4] = 0xED0C_DAED_u32.to_ne_bytes();
 const BOLT_SIGNATURE_AT: usize = 16;
@@ -33,6 +37,14 @@ pub fn head(path: &Path) -> io::Result<Vec<u8>> {
 #[must_use]
 pub fn without_journal_suffix(path: &Path) -> &Path {
     JOURNAL_SUFFIXES.iter().find_map(|suffix| path.to_str()?.strip_suffix(*suffix)).map_or(path, Path::new)
+}
+
+/// Where SQLite writes the journal of a file with these first bytes. `None` if the file is no SQLite database.
+#[must_use]
+pub fn sqlite_journal(path: &Path, head: &[u8]) -> Option<PathBuf> {
+    let mut journal = path.as_os_str().to_owned();
+    journal.push(if head.get(SQLITE_MODE_AT) == Some(&SQLITE_WAL_MODE) { "-wal" } else { "-journal" });
+    head.starts_with(SQLITE_SIGNATURE).then(|| journal.into())
 }
 
 /// Whether a file with these first bytes is a database or its journal.

@@ -28,6 +28,8 @@ const SYSTEM: [&str; 20] = [
 ];
 /// Package managers write here, but some services also keep their data here. So only open files count.
 const LIBRARIES: [&str; 2] = ["/usr/lib", "/usr/local/lib"];
+/// Containers mount these directories, or one above them, to monitor the host.
+const OF_ENGINE: [&str; 2] = ["/var/lib/docker/containers", "/var/lib/docker/volumes"];
 const PACKAGES: [&str; 2] = ["node_modules", "site-packages"];
 /// The last word in the name of a directory, as in `client_temp`.
 const TEMPORARY_DIRECTORIES: [&str; 5] = ["temp", "tmpdir", "cachedir", "caches", "locks"];
@@ -89,6 +91,14 @@ fn is_temporary_directory(name: &OsStr) -> bool {
 /// Whether the closed files of a directory are examined.
 pub fn is_searched(directory: &Path) -> bool {
     !is_disposable_directory(directory) && !LIBRARIES.iter().any(|library| directory.starts_with(library))
+}
+
+/// The same for a directory of the host that a container mounts, by its path on the host.
+pub fn is_searched_source(directory: &Path) -> bool {
+    is_searched(directory)
+        && !mentions_logs(directory)
+        && !directory.starts_with("/etc")
+        && !OF_ENGINE.iter().any(|engine| Path::new(engine).starts_with(directory))
 }
 
 fn is_disposable_directory(path: &Path) -> bool {

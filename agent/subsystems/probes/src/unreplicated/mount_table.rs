@@ -29,6 +29,7 @@ pub struct Mount {
     pub point: PathBuf,
     source: Location,
     is_local: bool,
+    is_writable: bool,
     /// The host's directory with the files that were written to an overlay.
     pub upper_directory: Option<PathBuf>,
 }
@@ -41,6 +42,7 @@ impl Mount {
         let (kind, options) = file_system.split_once(' ')?;
         Some(Self {
             point: unescape(fields.next()?),
+            is_writable: fields.next()?.starts_with("rw"),
             source,
             is_local: LOCAL.contains(&kind),
             upper_directory: options
@@ -53,6 +55,11 @@ impl Mount {
     /// Whether it shows its whole file system, and not one directory.
     pub fn is_whole(&self) -> bool {
         self.source.path == Path::new("/")
+    }
+
+    /// Whether it lets a container write files of the host, which outlast the container.
+    pub fn is_writable_bind(&self) -> bool {
+        self.is_local && self.is_writable && !self.is_private()
     }
 
     /// Whether it is a container's layer or anonymous volume, which nothing else writes.
@@ -74,10 +81,22 @@ impl MountTable {
         Self(text.lines().filter_map(Mount::parse).collect())
     }
 
-    /// `None` unless the path is on a local disk. Of several mounts at one point, the last covers the others.
-    pub fn locate(&self, path: &Path) -> Option<Location> {
+    /// Of several mounts at one point, the last covers the others.
+    pub fn mount_of(&self, path: &Path) -> Option<&Mount> {
         let above = self.0.iter().filter(|mount| path.starts_with(&mount.point));
-        let mount = above.max_by_key(|mount| mount.point.as_os_str().len()).filter(|mount| mount.is_local)?;
+        above.max_by_key(|mount| mount.point.as_os_str().len())
+    }
+
+    /// Where this namespace has the source of another namespace's mount.
+    pub fn path_of(&self, other: &Mount) -> Option<PathBuf> {
+        let showing = self.0.iter().filter(|mount| mount.source.contains(&other.source));
+        let mount = showing.max_by_key(|mount| mount.source.path.as_os_str().len())?;
+        Some(mount.point.join(other.source.path.strip_prefix(&mount.source.path).ok()?))
+    }
+
+    /// `None` unless the path is on a local disk.
+    pub fn locate(&self, path: &Path) -> Option<Location> {
+        let mount = self.mount_of(path).filter(|mount| mount.is_local)?;
         let path = mount.source.path.join(path.strip_prefix(&mount.point).ok()?);
         Some(Location { device: mount.source.device.clone(), path })
     }

@@ -8,6 +8,7 @@ use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
     fs,
     io::{self, BufRead as _, BufReader},
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     time::{Duration, SystemTime},
 };
@@ -35,6 +36,8 @@ pub struct Namespace {
     pub root: PathBuf,
     /// The files that are open for writing, as the service names them.
     pub open_files: BTreeSet<PathBuf>,
+    /// The working directories other than `/`, each with the user of a process that works there.
+    pub working_directories: BTreeSet<(PathBuf, u32)>,
     /// The other descriptors, such as `socket:[4711]`.
     pub sockets: BTreeSet<PathBuf>,
 }
@@ -77,6 +80,7 @@ impl Namespace {
             mounts: MountTable::of(oldest.pid)?,
             root: format!("/proc/{}/root", oldest.pid).into(),
             open_files: BTreeSet::new(),
+            working_directories: BTreeSet::new(),
             sockets: BTreeSet::new(),
         })
     }
@@ -84,6 +88,12 @@ impl Namespace {
     fn add_descriptors(&mut self, pid: u32, left: &mut usize) -> io::Result<()> {
         // In a chroot, the kernel's paths begin with this directory.
         let prefix = fs::read_link(&self.root)?;
+        if let Ok(directory) = fs::read_link(format!("/proc/{pid}/cwd"))?.strip_prefix(&prefix)
+            && !directory.as_os_str().is_empty()
+        {
+            let user = fs::metadata(format!("/proc/{pid}"))?.uid();
+            self.working_directories.insert((Path::new("/").join(directory), user));
+        }
         for entry in fs::read_dir(format!("/proc/{pid}/fd"))?.flatten().take(*left) {
             *left -= 1;
             if STANDARD_STREAMS.iter().any(|stream| entry.file_name() == *stream) {

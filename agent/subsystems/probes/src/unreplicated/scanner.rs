@@ -91,11 +91,14 @@ impl Scanner {
             let search = Search {
                 namespace,
                 is_container: service.uses_containers,
+                host: &host,
                 covered: &covered,
                 ignored: &service.ignored,
                 settled_at: run.settled_at,
             };
             let mut found = search.run();
+            let no_longer_open: Vec<PathBuf> = run.found.difference(&found).cloned().collect();
+            found.extend(search.written_databases(no_longer_open));
             for path in self.findings.reported() {
                 let is_inherited = is_first_scan && search.remains(path, namespace.started_at);
                 if is_inherited || (run.found.contains(path) && search.remains(path, UNIX_EPOCH)) {
