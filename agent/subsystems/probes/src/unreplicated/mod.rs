@@ -27,7 +27,7 @@ use std::{
     collections::BTreeMap,
     io,
     path::{Path, PathBuf},
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 use tokio::{
     sync::watch::{Receiver, Sender, channel},
@@ -99,11 +99,13 @@ fn services(local: &LocalNode, ledger: &Ledger) -> BTreeMap<String, Service> {
         let service = services.entry(name.to_owned()).or_insert_with(|| Service {
             version: workload.version,
             healthy_instances: Vec::new(),
+            healthy_since: UNIX_EPOCH,
             uses_containers: running.driver.capabilities().uses_containers,
             data_directories: Vec::new(),
             ignored: workload.spec.ignored_paths.clone(),
         });
-        if placement.serves_since(running).is_some() {
+        if let Some(since) = placement.serves_since(running) {
+            service.healthy_since = service.healthy_since.max(UNIX_EPOCH + Duration::from_millis(since.0));
             service.healthy_instances.push(placement.instance);
         }
     }
@@ -185,6 +187,7 @@ mod tests {
         let service = Service {
             version: 1,
             healthy_instances: Vec::new(),
+            healthy_since: UNIX_EPOCH,
             uses_containers: true,
             data_directories: Vec::new(),
             ignored: Vec::new(),

@@ -31,6 +31,8 @@ pub struct Process {
 pub struct Namespace {
     pub oldest: Process,
     pub started_at: SystemTime,
+    /// When its root directory was created. A container that restarts keeps that directory.
+    pub created_at: Option<SystemTime>,
     pub mounts: MountTable,
     /// Where the agent reaches the namespace's `/`.
     pub root: PathBuf,
@@ -74,11 +76,13 @@ impl Namespace {
         let uptime: Duration = clock_gettime(ClockId::Boottime).try_into().unwrap_or_default();
         let started =
             Duration::from_millis(oldest.start_ticks.saturating_mul(1_000) / procfs::ticks_per_second());
+        let root = PathBuf::from(format!("/proc/{}/root", oldest.pid));
         Ok(Self {
             oldest,
             started_at: SystemTime::now() - uptime.saturating_sub(started),
+            created_at: fs::metadata(&root).and_then(|about| about.created()).ok(),
             mounts: MountTable::of(oldest.pid)?,
-            root: format!("/proc/{}/root", oldest.pid).into(),
+            root,
             open_files: BTreeSet::new(),
             working_directories: BTreeSet::new(),
             sockets: BTreeSet::new(),

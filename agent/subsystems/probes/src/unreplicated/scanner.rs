@@ -27,6 +27,8 @@ pub struct Service {
     /// A new version may replace containers within the same instance.
     pub version: u64,
     pub healthy_instances: Vec<InstanceId>,
+    /// When the last of them became healthy.
+    pub healthy_since: SystemTime,
     pub uses_containers: bool,
     /// Its own, and those of the other workloads on this host.
     pub data_directories: Vec<PathBuf>,
@@ -36,7 +38,7 @@ pub struct Service {
 /// What is known of a namespace for as long as its oldest process runs.
 #[derive(Clone, Default)]
 struct Run {
-    /// See `Search::settled_at`. A new agent doesn't know how long a start took, and begins at its first scan.
+    /// See `Search::settled_at`.
     settled_at: Option<SystemTime>,
     found: BTreeSet<PathBuf>,
 }
@@ -86,7 +88,9 @@ impl Scanner {
         for namespace in &namespaces {
             let run = self.runs.entry(namespace.oldest).or_default();
             if run.settled_at.is_none() && has_started(service, namespace) {
-                run.settled_at = Some(SystemTime::now());
+                // The start may have been long ago, for example under an earlier agent.
+                let latest_end = namespace.started_at.max(service.healthy_since) + START_MAX;
+                run.settled_at = Some(latest_end.min(SystemTime::now()));
             }
             let search = Search {
                 namespace,
@@ -101,7 +105,11 @@ impl Scanner {
             found.extend(search.written_databases(no_longer_open));
             for path in self.findings.reported() {
                 let is_inherited = is_first_scan && search.remains(path, namespace.started_at);
-                if is_inherited || (run.found.contains(path) && search.remains(path, UNIX_EPOCH)) {
+                let is_of_this_run = run.found.contains(path) && search.remains(path, UNIX_EPOCH);
+                if is_inherited
+                    || is_of_this_run
+                    || (run.settled_at.is_some() && search.outlasts_restart(path))
+                {
                     found.insert(path.clone());
                 }
             }

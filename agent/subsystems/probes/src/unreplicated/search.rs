@@ -117,6 +117,22 @@ impl Search<'_> {
             && [path, without_journal_suffix(path)].iter().any(|file| self.is_written(file, written_since))
     }
 
+    /// Whether a reported file is still at risk after a restart of the service, which may not have written it again yet.
+    pub fn outlasts_restart(&self, path: &Path) -> bool {
+        let namespace = self.namespace;
+        if !self.is_of_host(path) {
+            let is_from_this_container = namespace.created_at.is_some_and(|since| self.remains(path, since));
+            return is_from_this_container && !self.is_written(path, namespace.started_at);
+        }
+        let is_in_use = self.is_container
+            || namespace.open_files.contains(path)
+            || namespace
+                .working_directories
+                .iter()
+                .any(|(directory, _)| path.parent() == Some(directory.as_path()));
+        is_in_use && self.remains(path, UNIX_EPOCH)
+    }
+
     fn stays_on_host(&self, path: &Path) -> bool {
         let is_uncovered = |file: Location| !self.covered.iter().any(|place| place.contains(&file));
         !is_ignored(self.ignored, path) && self.namespace.mounts.locate(path).is_some_and(is_uncovered)
@@ -222,6 +238,7 @@ mod tests {
         let namespace = Namespace {
             oldest: Process { start_ticks: 0, pid: 1 },
             started_at: time(10),
+            created_at: None,
             mounts: MountTable::parse(
                 "1 0 0:9 / / rw - overlay a rw\n2 1 7:0 /a /data/app.db rw - ext4 b rw",
             ),
@@ -279,6 +296,7 @@ mod tests {
         let namespace = Namespace {
             oldest: Process { start_ticks: 0, pid: 1 },
             started_at: second(10),
+            created_at: Some(second(7)),
             mounts: MountTable::parse(mounts),
             root: root.to_owned(),
             open_files: BTreeSet::new(),
@@ -353,5 +371,27 @@ mod tests {
             Vec::from_iter(search.run()),
             ["/opt/app.db", "/var/lib/redis/dump.rdb"].map(PathBuf::from)
         );
+    }
+
+    #[test]
+    fn a_restart_resolves_only_the_reports_of_files_that_it_leaves_behind() {
+        let root = tempfile::tempdir().unwrap();
+        let files =
+            [("/of-image", "a", 5), ("/of-last-run", "a", 8), ("/generated", "a", 15), ("/open", "a", 5)];
+        let mut namespace = namespace_with(root.path(), HOST, &files);
+        namespace.open_files.insert("/open".into());
+        for (is_container, kept) in [(true, "/of-last-run"), (false, "/open")] {
+            let search = Search {
+                namespace: &namespace,
+                is_container,
+                host: &namespace.mounts,
+                covered: &[],
+                ignored: &[],
+                settled_at: Some(second(20)),
+            };
+            for (path, ..) in files {
+                assert_eq!(search.outlasts_restart(Path::new(path)), path == kept, "{path}");
+            }
+        }
     }
 }
