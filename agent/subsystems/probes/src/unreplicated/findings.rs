@@ -29,6 +29,11 @@ impl Findings {
         self.reported.keys()
     }
 
+    /// Whether the next scan may lead to the first report.
+    pub fn awaits_confirmation(&self) -> bool {
+        self.reported.is_empty() && !self.found_since.is_empty()
+    }
+
     pub fn dismiss(&mut self, is_dismissed: impl Fn(&Path) -> bool) {
         self.reported.retain(|path, _| !is_dismissed(path));
     }

@@ -131,6 +131,7 @@ async fn watch_service(local: LocalNode, name: String, mut changes: Receiver<Ser
                 Ok(cpu_time) => {
                     pause =
                         pace.pause_after(cpu_time, service.data_directories.len(), scanner.awaits_start());
+                    pause = pace.shorten(pause, scanner.findings.awaits_confirmation());
                 }
                 Err(error) => tracing::debug!(workload = name, %error, "can't look for unreplicated writes"),
             }

@@ -14,6 +14,7 @@ const PAUSE_PER_CPU_TIME: u32 = 2_500;
 #[derive(Default)]
 pub struct Pace {
     used: Duration,
+    was_shortened: bool,
 }
 
 impl Pace {
@@ -28,11 +29,24 @@ impl Pace {
             PAUSE_MIN
         }
     }
+
+    /// Shortens the pause before a scan that confirms a finding. Never twice in a row, as temporary files may keep appearing.
+    pub fn shorten(&mut self, pause: Duration, awaits_confirmation: bool) -> Duration {
+        self.was_shortened = awaits_confirmation && !self.was_shortened;
+        if self.was_shortened { pause.min(PAUSE_MIN) } else { pause }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_finding_shortens_at_most_every_other_pause() {
+        let mut pace = Pace::default();
+        let pauses = [false, true, true, true].map(|has_finding| pace.shorten(PAUSE_MAX, has_finding));
+        assert_eq!(pauses, [PAUSE_MAX, PAUSE_MIN, PAUSE_MAX, PAUSE_MIN]);
+    }
 
     #[test]
     fn scans_slow_down_even_if_a_start_never_ends() {
