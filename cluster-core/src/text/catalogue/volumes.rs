@@ -118,7 +118,8 @@ templates! {
     4376 UNREPLICATED_FILE "a failover would lose {0}, which the service writes outside data.path; move the file \
         there, or list it or its directory in data.ignore"
     4377 UNREPLICATED_CONTAINER_FILE "a failover would lose {0}, which a container writes outside the workload's \
-        data; save the file and mount its directory from that data, or list it or its directory in data.ignore"
+        data; save the file and mount its directory from that data, or list it or its directory in data.ignore \
+        (--ignore for a Compose file)"
     4378 DATABASE_MOUNTED_AS_FILE "{0} is a database that is mounted as one file. Its journal stays in the container, \
         so a failover can lose commits or corrupt the database; mount its directory instead"
 }
