@@ -38,6 +38,7 @@ pub enum Role {
 pub struct Duty {
     pub spec: WorkloadSpec,
     pub role: Role,
+    pub is_stopped: bool,
 }
 
 /// The work of one round.
@@ -61,7 +62,11 @@ impl Duties {
         let mut duties = Self::default();
         for workload in all.iter().cycle().skip(*position).take(WORKLOADS_PER_ROUND.min(all.len())) {
             if let Some(role) = role(ledger, workload, me) {
-                duties.checks.push(Duty { spec: workload.spec.clone(), role });
+                duties.checks.push(Duty {
+                    spec: workload.spec.clone(),
+                    role,
+                    is_stopped: workload.desired() == 0,
+                });
             } else if !node.observations(&workload.spec.name).is_empty() || is_movable(workload) {
                 duties.unconcerned.insert(workload.spec.name.clone());
             }

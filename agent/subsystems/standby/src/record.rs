@@ -108,7 +108,7 @@ impl Record {
 
     /// Asks systemd, the package manager and the container engine, as far as their answers may have changed.
     pub async fn ask_managers(&mut self, secrets: &Values, packages: &mut Packages, engine: &mut Engine) {
-        let (Duty { spec, role }, facts) = (&self.duty, &mut self.facts);
+        let (Duty { spec, role, .. }, facts) = (&self.duty, &mut self.facts);
         if *role == Role::Changes {
             return;
         }
@@ -146,7 +146,7 @@ impl Record {
 
     /// Blocks on file systems and on the user database. `guards` is the directory with the states of this host's guards.
     pub fn examine_host(&mut self, managed: &Managed, listeners: &Listeners, guards: &Path) {
-        let (Duty { spec, role }, facts) = (&self.duty, &mut self.facts);
+        let (Duty { spec, role, .. }, facts) = (&self.duty, &mut self.facts);
         let Some(service) = &facts.service else { return };
         if let Some(refusal) = &service.refusal {
             // Without the unit, there is nothing to compare, and earlier differences would become stale.
@@ -241,6 +241,8 @@ impl Record {
                 }
                 self.problem_since = problem.map(|_| problem_since.unwrap_or_else(Instant::now));
                 let Some(Comparison { downgrades, differences }) = comparison else { return };
+                // People stop a service to edit its files, and no host runs it with the old ones.
+                let differences = if self.duty.is_stopped { Vec::new() } else { differences };
                 observations.set(&name, Concern::Difference, differences);
                 if let Some(downgrades) = downgrades {
                     observations.set(&name, Concern::Downgrade, downgrades);
@@ -279,12 +281,17 @@ mod tests {
         file: PathBuf,
         record: Option<Record>,
         observations: Observations,
+        is_stopped: bool,
     }
 
     impl Host {
         fn new(dir: &Path) -> Self {
-            let mut host =
-                Self { file: dir.join("app.conf"), record: None, observations: Observations::default() };
+            let mut host = Self {
+                file: dir.join("app.conf"),
+                record: None,
+                observations: Observations::default(),
+                is_stopped: false,
+            };
             fs::write(&host.file, "first").unwrap();
             host.round(RUNS);
             host
@@ -292,7 +299,8 @@ mod tests {
 
         fn round(&mut self, role: Role) -> Vec<Concern> {
             let spec = WorkloadSpec::new("app", Kind::Singleton, &["sh", self.file.to_str().unwrap()]);
-            let mut record = Record::continuing(self.record.take(), Duty { spec, role });
+            let mut record =
+                Record::continuing(self.record.take(), Duty { spec, role, is_stopped: self.is_stopped });
             record.facts.service = Some(Service::of_workload(&record.duty.spec));
             record.examine_host(&Managed::default(), &Listeners::default(), Path::new("/no/guards"));
             record.report(&self.observations, &Setups::default());
@@ -323,6 +331,16 @@ mod tests {
         assert_eq!(host.round(STANDBY), [Concern::Difference]);
         assert_eq!(host.round(STANDBY), [Concern::StartProblem, Concern::Difference]);
         fs::write(&host.file, "first").unwrap();
+        assert_eq!(host.round(ORPHANED), []);
+    }
+
+    #[test]
+    fn a_stopped_service_has_no_differences() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut host = Host::new(dir.path());
+        fs::write(&host.file, "second").unwrap();
+        assert_eq!(host.round(STANDBY), [Concern::Difference]);
+        host.is_stopped = true;
         assert_eq!(host.round(ORPHANED), []);
     }
 }
