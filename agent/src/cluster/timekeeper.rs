@@ -84,14 +84,15 @@ pub fn hold_time(replica: &Replica, me: NodeId, voters: &Groups) {
     let known = replica.read(|ledger| ledger.clock);
     let is_alone = voters.iter().flatten().count() <= 1;
     let is_confirmed = CONFIRMED.load(Ordering::Relaxed) && recorded_ahead_ms(replica, me) == 0;
-    if !is_alone
-        && !is_confirmed
-        && known != WallTime::default()
-        && clock::wall().since_ms(known) > SET_BACK_MS
-    {
+    if !is_alone && !is_confirmed && is_long_ago(known) {
         HOLDS.store(true, Ordering::Relaxed);
         clock::set_host_ahead_ms(ahead_of(known));
     }
+}
+
+/// Whether the ledger's last entry is so old that this host's clock may be wrong.
+fn is_long_ago(last_entry: WallTime) -> bool {
+    last_entry != WallTime::default() && clock::wall().since_ms(last_entry) > SET_BACK_MS
 }
 
 /// Goes by the difference that this agent published before it restarted, until it measures its clock. After a loss of
@@ -153,7 +154,9 @@ impl Timekeeper {
     /// Asks until the voter answers, or this agent has measured its clock in the usual way.
     async fn has_same_time(&self, voter: NodeId) -> bool {
         while !MEASURED.load(Ordering::Relaxed) {
-            if let Some(time) = self.time_of(voter).await {
+            let is_needed =
+                HOLDS.load(Ordering::Relaxed) || is_long_ago(self.replica.read(|ledger| ledger.clock));
+            if is_needed && let Some(time) = self.time_of(voter).await {
                 return ahead_of(time).abs() <= TOLERATED_MS;
             }
             tokio::time::sleep(CONFIRM_AGAIN).await;
