@@ -38,7 +38,10 @@ impl Search<'_> {
         if self.spec.hooks.pre_start.is_some() {
             return None;
         }
-        self.unusable_program().or_else(|| self.missing_path()).or_else(|| self.closed_path())
+        self.unusable_program()
+            .or_else(|| self.missing_path())
+            .or_else(|| self.closed_directory())
+            .or_else(|| self.closed_path())
     }
 
     fn unusable_program(&self) -> Option<Text> {
@@ -84,6 +87,17 @@ impl Search<'_> {
         let template =
             if missing.starts_with("/dev") { standbys::DEVICE_MISSING } else { standbys::PATH_MISSING };
         Some(template.with(&[&missing.display()]))
+    }
+
+    /// systemd enters the working directory as the service's user.
+    fn closed_directory(&self) -> Option<Text> {
+        let definition = &self.service.definition;
+        let directory =
+            definition.working_directory.as_ref().filter(|path| definition.required_paths.contains(path))?;
+        let is_closed = !definition.is_prepared
+            && !self.managed.covers(directory)
+            && !self.access.may_use(directory, EXECUTE);
+        is_closed.then(|| self.access.denial(directory))
     }
 
     fn closed_path(&self) -> Option<Text> {
@@ -136,9 +150,18 @@ mod tests {
     use std::{fs, os::unix::fs::PermissionsExt as _};
 
     fn problem(spec: &WorkloadSpec, managed: &Managed, running: &Setup) -> Option<Text> {
+        problem_of(&Service::of_workload(spec), spec, managed, running)
+    }
+
+    fn problem_of(
+        service: &Service,
+        spec: &WorkloadSpec,
+        managed: &Managed,
+        running: &Setup,
+    ) -> Option<Text> {
         let search = Search {
             spec,
-            service: &Service::of_workload(spec),
+            service,
             devices: &[],
             access: &Access::of_stranger(),
             managed,
@@ -168,6 +191,22 @@ mod tests {
         for (mode, is_closed) in [(0o640, true), (0o644, false)] {
             fs::set_permissions(file.path(), fs::Permissions::from_mode(mode)).unwrap();
             assert_eq!(problem(&spec, &Managed::default(), &Setup::default()).is_some(), is_closed);
+        }
+    }
+
+    #[test]
+    fn the_user_must_be_able_to_enter_the_working_directory() {
+        let directory = tempfile::tempdir_in("/tmp").unwrap();
+        let spec = WorkloadSpec::new("app", Kind::Singleton, &["sh"]);
+        let mut service = Service::of_workload(&spec);
+        service.definition.working_directory = Some(directory.path().to_owned());
+        service.definition.required_paths.push(directory.path().to_owned());
+        for (mode, is_closed) in [(0o750, true), (0o751, false)] {
+            fs::set_permissions(directory.path(), fs::Permissions::from_mode(mode)).unwrap();
+            assert_eq!(
+                problem_of(&service, &spec, &Managed::default(), &Setup::default()).is_some(),
+                is_closed
+            );
         }
     }
 }
