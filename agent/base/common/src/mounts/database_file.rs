@@ -10,6 +10,8 @@ use std::{
 
 const HEAD_BYTES: u64 = 512;
 const EXTENSIONS: [&str; 8] = ["db", "db3", "sqlite", "sqlite3", "duckdb", "ibd", "aof", "wal"];
+/// How the names of InnoDB's system tablespace and redo log begin.
+const PREFIXES: [&str; 3] = ["ibdata", "ib_logfile", "#ib_redo"];
 /// What SQLite and DuckDB append to the name of a database.
 const JOURNAL_SUFFIXES: [&str; 3] = ["-wal", "-journal", ".wal"];
 /// The first bytes of an SQLite database, a binlog, and both forms of an append-only file of Redis.
@@ -51,7 +53,9 @@ pub fn sqlite_journal(path: &Path, head: &[u8]) -> Option<PathBuf> {
 #[must_use]
 pub fn is_database(path: &Path, head: &[u8]) -> bool {
     let extension = path.extension().unwrap_or_default();
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
     EXTENSIONS.iter().any(|known| extension.eq_ignore_ascii_case(known))
+        || PREFIXES.iter().any(|prefix| name.starts_with(*prefix))
         || without_journal_suffix(path) != path
         || SIGNATURES.iter().any(|signature| head.starts_with(signature))
 }

@@ -173,7 +173,7 @@ mod tests {
             ("/var/lib/logrotate.status", b"logrotate state\n", Disposable),
             ("/var/lib/pagecache/0a1b", b"\x05\0\0\0", Disposable),
             ("/app/__pycache__/a", b"a", Disposable),
-            ("/var/log/mysql/ib_logfile0", b"Phys\0\0\0\0", OtherData),
+            ("/var/log/mysql/ib_logfile0", b"Phys\0\0\0\0", Database),
             ("/usr/lib/app/app.db", b"SQLite format 3\0", Database),
             ("/app/nohup.out", b"started\n", Disposable),
             ("/data/app.db-shm", b"\0\x01", Disposable),
