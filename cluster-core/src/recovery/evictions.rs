@@ -9,7 +9,7 @@ use super::{
 use crate::{
     database::Database,
     ids::Generation,
-    ledger::{Body, Feature, Workload},
+    ledger::{AgentState, Body, Feature, Workload},
     text::Text,
 };
 use core::time::Duration;
@@ -111,6 +111,11 @@ impl Round<'_, '_> {
         let Some(placement) = workload.slots.get(&index).and_then(|slot| slot.placement.as_ref()) else {
             return;
         };
+        // An order that no agent carries out would hold up the other instances.
+        let node = self.view.ledger.nodes.get(&placement.node);
+        if node.is_none_or(|node| node.stops || node.agent.state != AgentState::Up) {
+            return;
+        }
         if workload.is_outdated(placement)
             && obstacles::hindrance(self.view.ledger, workload, placement.node).is_some()
         {

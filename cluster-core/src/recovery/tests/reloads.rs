@@ -3,7 +3,8 @@
 use super::super::harness::{Play, replicas};
 use crate::{
     ledger::{
-        Body, FileAccess, FileSource, FileSpec, Reload, ReloadSpec, Reply, Report, StopSignal, WorkloadSpec,
+        AgentState, Body, FileAccess, FileSource, FileSpec, Reload, ReloadSpec, Reply, Report, StopSignal,
+        WorkloadSpec,
     },
     text::{Text, catalogue::files},
 };
@@ -121,4 +122,15 @@ fn the_first_replaced_file_decides_the_owner_and_mode() {
     }
     let recorded: Vec<_> = play.ledger.workloads["web"].file_access.values().cloned().collect();
     assert_eq!(recorded, [access(0o640)]);
+}
+
+#[test]
+fn a_host_without_its_agent_reloads_later_and_holds_up_no_other() {
+    let mut play = running();
+    let host = play.where_is("web", 0);
+    play.agent_is(&host, AgentState::Gone);
+    play.commit(Body::WorkloadReloaded { name: "web".into() });
+    assert_eq!([(); 3].map(|()| finish(&mut play, Ok(0))), [Some(1), Some(2), None]);
+    play.agent_is(&host, AgentState::Up);
+    assert_eq!(finish(&mut play, Ok(0)), Some(0));
 }
