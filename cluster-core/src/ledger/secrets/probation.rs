@@ -26,7 +26,9 @@ impl Ledger {
     /// Whether a value that this instance accepts needs a probation. One that was checked for a reload doesn't.
     pub(super) fn needs_probation(&self, workload: &Workload, placement: &Placement, name: &str) -> bool {
         let spec = workload.spec_of(placement);
-        let is_checked = spec.reload.as_ref().is_some_and(|reload| !reload.check.is_empty());
+        // The reload of a Compose project starts the affected containers again.
+        let is_checked =
+            spec.compose().is_some() || spec.reload.as_ref().is_some_and(|reload| !reload.check.is_empty());
         self.has_started_with(workload, placement, name)
             || (!is_checked && spec.loaded_secrets().any(|used| used == name))
     }
