@@ -143,11 +143,14 @@ impl Round<'_, '_> {
     }
 }
 
-/// How long the instance must serve to end the trial or the probation of a secret's value. `None` if it can end neither.
+/// How long the instance must serve to advance the rotation of its secrets. `None` if its serving shows nothing.
 fn time_to_confirm_values(ledger: &Ledger, workload: &Workload, placement: &Placement) -> Option<Duration> {
     if !ledger.values_on_trial(workload, placement).is_empty() {
         let has_checks = !workload.spec_of(placement).checks.is_empty();
         return Some(if has_checks { Duration::ZERO } else { SETTLED_AFTER });
+    }
+    if workload.is_retrial_due() {
+        return Some(SETTLED_AFTER);
     }
     let is_proving = !ledger.values_being_proven(workload, placement).is_empty();
     is_proving.then_some(Duration::from_millis(SECRET_PROBATION_MS))

@@ -3,6 +3,7 @@
 //! Passing health checks don't prove that. After a signal, nginx ignores an invalid file and keeps serving. An application
 //! may open its port, and exit at its first login to a database.
 
+use super::state::Retrial;
 use crate::{
     ledger::{Ledger, Placement, Workload, instances::apply::ReportedInstance},
     limits::SECRET_PROBATION_MS,
@@ -10,6 +11,16 @@ use crate::{
 };
 
 impl Workload {
+    /// Whether the service has recovered from a failed probation, so that a start would test only the new values.
+    #[must_use]
+    pub fn is_retrial_due(&self) -> bool {
+        let is_pending = self.rotation.as_ref().is_some_and(|found| found.retrial == Some(Retrial::Pending));
+        is_pending
+            && self.refusal().is_some()
+            && self.slots.values().all(|slot| slot.placement.is_none() || slot.failure.is_none())
+            && self.placed().all(|placed| placed.serves_since(self.spec_of(placed)).is_some())
+    }
+
     fn secrets_on_probation(&self) -> impl Iterator<Item = &str> {
         self.rotation.iter().flat_map(|rotation| rotation.on_probation.keys()).map(String::as_str)
     }
@@ -73,14 +84,30 @@ impl Ledger {
             .filter(|name| self.has_started_with(workload, placement, name))
             .map(|name| (name.to_owned(), self.secrets.values[name].version))
             .collect();
+        let is_first_failure = workload.rotation.as_ref().is_some_and(|found| found.retrial.is_none());
         for (name, version) in failed {
             let Some(workload) = self.workloads.get_mut(reported.workload) else { return };
             let Some(rotation) = workload.rotation.as_deref_mut() else { return };
             rotation.last_good.extend(rotation.on_probation.remove_entry(&name));
+            if is_first_failure {
+                rotation.retrial = Some(Retrial::Pending);
+                rotation.ordered.insert(name);
+            }
             // Instances that were only reloaded may have ignored the value, and must not accept it again.
             for reloaded in workload.placed_mut().filter(|placed| placed.secrets.in_variables < version) {
                 reloaded.secrets.in_files = reloaded.secrets.in_files.min(version - 1);
             }
+        }
+    }
+
+    /// Restarts the instances with the new values. A reload wouldn't show whether the service can start with them.
+    pub(super) fn begin_retrial(&mut self, name: &str) {
+        let Some(rotation) = self.rotation_mut(name) else { return };
+        rotation.retrial = Some(Retrial::Ordered);
+        rotation.refusal = None;
+        rotation.ordered = rotation.last_good.keys().cloned().collect();
+        for secret in rotation.ordered.clone() {
+            self.change_instances_with_old_value(name, &secret, |placement| placement.restart_ordered = true);
         }
     }
 }

@@ -77,6 +77,7 @@ impl Ledger {
             let Some(workload) = self.workloads.get_mut(&user) else { continue };
             let rotation = workload.rotation.get_or_insert_default();
             rotation.on_probation.remove(name);
+            rotation.retrial = None;
             let last_good = &mut rotation.last_good;
             if is_accepted || !last_good.contains_key(name) {
                 last_good.insert(name.to_owned(), present.version);
@@ -143,7 +144,12 @@ impl Ledger {
         });
     }
 
-    fn change_instances_with_old_value(&mut self, name: &str, secret: &str, change: impl Fn(&mut Placement)) {
+    pub(super) fn change_instances_with_old_value(
+        &mut self,
+        name: &str,
+        secret: &str,
+        change: impl Fn(&mut Placement),
+    ) {
         let Some(workload) = self.workloads.get(name) else { return };
         let away = self.away.get(name).into_iter().flatten().map(|away| &away.placement);
         let behind: BTreeSet<Generation> = workload
@@ -215,7 +221,7 @@ impl Ledger {
             .any(|used| on_trial.iter().any(|tried| tried == used));
         if had_new_value {
             self.refuse_new_values(entry, name, &describe_failure(*exit, detail));
-        } else if slot.failure.is_some()
+        } else if (slot.failure.is_some() || !is_first_exit)
             && let Some(Rotation { refusal: Some(refusal), .. }) = self.rotation_mut(name)
         {
             refusal.starts_with_last_good = false;
@@ -235,6 +241,10 @@ impl Ledger {
         };
         let placement = workload.placed().find(still_serves).ok_or_else(|| stale("the acceptance"))?;
         let accepted = self.values_on_trial(workload, placement);
+        if accepted.is_empty() && workload.is_retrial_due() {
+            self.begin_retrial(name);
+            return Ok(());
+        }
         let mut proven = self.proven_values(workload, placement, now);
         if accepted.is_empty() && proven.is_empty() {
             return Err(stale("the acceptance"));
@@ -259,7 +269,7 @@ impl Ledger {
         Ok(())
     }
 
-    fn rotation_mut(&mut self, name: &str) -> Option<&mut Rotation> {
+    pub(super) fn rotation_mut(&mut self, name: &str) -> Option<&mut Rotation> {
         self.workloads.get_mut(name)?.rotation.as_deref_mut()
     }
 

@@ -64,6 +64,16 @@ pub struct Rotation {
     /// As `last_good`, for accepted values with which a start may still fail. See probation.rs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub on_probation: BTreeMap<String, u64>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub retrial: Option<Retrial>,
+}
+
+/// Values that have failed their probation are tried once more, because the failures may have had another cause.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Retrial {
+    /// It begins once the service has recovered with the earlier values.
+    Pending,
+    Ordered,
 }
 
 /// A check, a reload or an instance has failed with the new values.
@@ -109,7 +119,8 @@ pub enum SecretChange {
     Deleted {
         name: String,
     },
-    /// This instance has served with new values, which ends their trial or their probation. Feature level 5.
+    /// This instance has served with new values, which ends their trial or their probation.
+    /// If it has served with the earlier values, a pending retrial begins. Feature level 5.
     Accepted {
         workload: String,
         generation: Generation,

@@ -225,8 +225,14 @@ fn a_value_that_was_reloaded_without_a_check_is_refused_when_starts_fail() {
     let kept = last_good(&play, "web").unwrap();
     assert_eq!((kept.versions["db"], kept.is_preferred), (good, true));
     play.report("web", 0, Report::SecretsLoaded { through: kept.through });
-    play.run(10_000);
+    play.run(1_000);
     assert_eq!(last_good(&play, "web"), Some(kept), "the other replicas don't accept the value again");
+
+    let started_at = play.ledger.clock;
+    play.report("web", 0, Report::Running { pid: 9, started_at, unconfined: false });
+    play.run(90_000);
+    assert_eq!(play.ledger.workloads["web"].refusal(), None, "the value gets a retrial");
+    assert!(play.count("placed web") > 3);
 }
 
 #[test]
