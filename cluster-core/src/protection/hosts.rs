@@ -210,6 +210,8 @@ impl Survey<'_> {
         let state = self.problem_of_state(id, node, copies.is_some()).map(Cause::Placement);
         let cause = match self.what_it_lacks(workload, id, node) {
             passing @ Some(Cause::Placement(Reason::Unexamined | Reason::Preparing)) => state.or(passing),
+            // The lost replicas of a dead host keep their ports.
+            Some(Cause::Placement(Reason::PortTaken(_))) if node.state != NodeState::Alive => state,
             lack => lack.or(state),
         };
         cause.or_else(|| problem_of_copy(&copies?, id))

@@ -266,3 +266,19 @@ fn new_workloads_that_take_the_port_on_all_successors_are_a_loss() {
         losses(&before, &assess_all(&play)).into_iter().flat_map(|gap| gap.workloads).collect();
     assert_eq!(lost, ["app"]);
 }
+
+/// Two replicas with a fixed port may run on n2 and n3.
+fn pair_of_replicas() -> Play {
+    let mut app = replicas("app", 2);
+    app.ports.insert("http".to_owned(), 80);
+    app.placement.require = "name != 'n1'".to_owned();
+    running(vec![app])
+}
+
+#[test]
+fn the_port_of_a_lost_replica_is_no_further_cause() {
+    let mut play = pair_of_replicas();
+    play.lose(&["n3"]);
+    play.run(90_000);
+    assert_eq!((assess(&play, "app").state, alerts(&play)), (State::AtRisk, vec![]));
+}
