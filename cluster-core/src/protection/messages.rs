@@ -113,8 +113,16 @@ impl<'l> Notes<'l> {
 /// What a change has taken from the protection of workloads.
 #[must_use]
 pub fn losses(before: &Protections, after: &Protections) -> Vec<Gap> {
+    let awaited_host = |earlier: &Protection| {
+        earlier
+            .reasons
+            .iter()
+            .any(|reason| reason.has(protection::NO_SUCCESSOR) || reason.has(protection::NO_MAJORITY))
+    };
     let is_lower = |name: &String, now: &Protection| match before.get(name) {
         _ if now.reporting == Reporting::Needless => false,
+        // The removal of a dead or drained host makes a gap permanent, and the status stops reporting it as a risk.
+        Some(earlier) if now.state == State::None && awaited_host(earlier) => now.successors.is_empty(),
         Some(earlier) if earlier.state == State::AtRisk => false,
         Some(earlier) if earlier.state == State::Protected => true,
         Some(earlier) if !earlier.successors.is_empty() => now.successors.is_empty(),

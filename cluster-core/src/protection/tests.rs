@@ -282,3 +282,13 @@ fn the_port_of_a_lost_replica_is_no_further_cause() {
     play.run(90_000);
     assert_eq!((assess(&play, "app").state, alerts(&play)), (State::AtRisk, vec![]));
 }
+
+#[test]
+fn the_removal_of_a_dead_successor_is_a_loss() {
+    let mut play = pair_of_replicas();
+    play.lose(&["n3"]);
+    play.run(20_000);
+    let before = Survey::new(&play.ledger, [].into()).all();
+    play.ledger.nodes.remove(&NODES[2]);
+    assert_eq!(losses(&before, &Survey::new(&play.ledger, [].into()).all()).len(), 1);
+}
