@@ -21,7 +21,7 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-/// Somebody may prune the images, because no container uses them. The engine reports that, so this is only a fallback.
+/// Unused images can be pruned. The engine sends an event for that, so this interval is only a fallback.
 const EXAMINE_EVERY: Duration = Duration::from_secs(120);
 /// The shortest pause. It also applies while something is missing, which a person may be providing.
 const RETRY_EVERY: Duration = Duration::from_secs(5);
