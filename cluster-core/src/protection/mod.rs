@@ -7,6 +7,7 @@
 mod allowed;
 mod hosts;
 pub mod messages;
+pub mod moves;
 mod room;
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,6 @@
 //! Compares the protection with what the leader really does after a loss.
 
-use super::{Protection, State, Survey, messages::losses};
+use super::{Protection, State, Survey, messages::losses, moves::hazards};
 use crate::{
     alerting::rules::WORKLOAD_AT_RISK,
     ids::NodeId,
@@ -291,4 +291,33 @@ fn the_removal_of_a_dead_successor_is_a_loss() {
     let before = Survey::new(&play.ledger, [].into()).all();
     play.ledger.nodes.remove(&NODES[2]);
     assert_eq!(losses(&before, &Survey::new(&play.ledger, [].into()).all()).len(), 1);
+}
+
+#[test]
+fn an_ordered_move_names_what_it_leaves_behind_and_what_its_target_lacks() {
+    let observed = || {
+        let mut play = running(vec![singleton("app")]);
+        let hosts = [play.node_of("app", 0).unwrap(), others(&play)[0], others(&play)[1]];
+        let concerns = [Concern::UnreplicatedWrites, Concern::Downgrade, Concern::Difference];
+        for (node, concern) in hosts.into_iter().zip(concerns) {
+            let observations = [("app".to_owned(), vec![HostObservation { concern, text: "a file".into() }])];
+            let found = Examination { observations: observations.into(), ..Examination::default() };
+            play.commit(Body::HostExamined { node, found });
+        }
+        (play, hosts)
+    };
+    let (_, [source, older, different]) = observed();
+    let move_to = |node| Body::WorkloadMoved { name: "app".to_owned(), index: None, to: Some(node) };
+    for (order, expected) in [
+        (Body::NodeDraining { node: older }, [false, false]),
+        (Body::NodeDraining { node: source }, [true, false]),
+        (move_to(different), [true, false]),
+        (move_to(older), [true, true]),
+    ] {
+        let (mut play, _) = observed();
+        play.commit(order);
+        let found = hazards(&play.ledger);
+        let kinds = [protection::LEAVES_DATA, protection::DOUBTFUL_TARGET];
+        assert_eq!(kinds.map(|kind| found.iter().any(|text| text.has(kind))), expected, "{found:?}");
+    }
 }

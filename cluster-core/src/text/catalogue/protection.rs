@@ -34,4 +34,6 @@ templates! {
     7030 MORE_WARNINGS "`holdfast status` shows further workloads with less protection"
     7031 DOWN "it has failed, and no instance runs"
     7040 REPLICA_FAILED "its replica has failed"
+    7041 LEAVES_DATA "{0} leaves {1} without some of its data: {2}"
+    7042 DOUBTFUL_TARGET "{0} moves to {1}, where {2}"
 }

@@ -69,7 +69,7 @@ impl Api {
         let before = &mut baseline;
         let handle = move |call: Call, message: Q| async move {
             self.wait_for_founders(&call).await;
-            *before = self.protections();
+            *before = self.risks();
             handle(call, message).await
         };
         let mut response =

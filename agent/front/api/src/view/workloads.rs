@@ -14,12 +14,13 @@ use cluster_core::{
     recovery::{
         placement::{is_candidate, lack},
         places::is_excluded,
+        relations::describe_wait,
         slot_needs::{Need, need},
         waits_for_data::{why_it_cant_leave, why_it_waits, why_it_waits_for_an_end},
     },
     text::{
         Text, ToText,
-        catalogue::{general, instances, maintenance, placement, records, relations},
+        catalogue::{general, instances, maintenance, placement, records},
     },
 };
 use holdfast_config::{convert::ToWire as _, workload::message::to_wire};
@@ -430,7 +431,7 @@ impl ApiView<'_> {
 fn what_it_awaits(ledger: &ledger::Ledger, workload: &Workload, need: &Need) -> Option<Text> {
     match need {
         Need::AwaitJob { .. } => Some(instances::DRAIN_WAITS.text()),
-        Need::AwaitWorkload(other) => Some(relations::WAITS_FOR.with(&[other])),
+        Need::AwaitWorkload(other) => Some(describe_wait(ledger, other)),
         Need::AwaitMaintenance => Some(ledger.maintenance.describe_wait(&workload.spec.name)),
         _ => None,
     }

@@ -119,7 +119,10 @@ pub fn workload(workload: &Workload, status: &GetStatusResponse, limits: &Limits
     } else {
         let misses = running.min(healthy) < desired;
         let fails = misses && !workload.starting && status.health() != Health::Healthy;
-        let state = limits.judge((*healthy).into(), fails, fails && *running == 0);
+        let has_state = |state| workload.instances.iter().any(|instance| instance.state() == state);
+        let is_down =
+            *running == 0 || (has_state(InstanceState::Unhealthy) && !has_state(InstanceState::Running));
+        let state = limits.judge((*healthy).into(), fails, fails && is_down);
         let is_starting = misses && !fails;
         (state, if is_starting { format!("is starting, {counts}") } else { counts })
     };

@@ -89,6 +89,8 @@ fn a_workload_is_judged_by_its_instances_or_by_ranges() {
     assert_eq!(state(&of(3, 2, 2), &none), State::Warning);
     assert_eq!(state(&of(3, 3, 2), &none), State::Warning);
     assert_eq!(state(&of(3, 0, 0), &none), State::Critical);
+    let hung = Instance { state: InstanceState::Unhealthy.into(), ..Instance::default() };
+    assert_eq!(state(&Workload { instances: vec![hung], ..of(1, 1, 0) }, &none), State::Critical);
     assert_eq!(workload(&of(3, 0, 0), &status(Health::Healthy, 0), &none).state, State::Ok, "it is starting");
     assert_eq!(
         state(&Workload { starting: true, ..of(3, 0, 0) }, &none),

@@ -1,0 +1,52 @@
+//! What the moves that operators have ordered would leave behind, or find on their target.
+
+use crate::{
+    database::Database,
+    ids::NodeId,
+    ledger::{Concern, HostObservation, Ledger, Node, Workload},
+    text::{
+        Text,
+        catalogue::{protection, standbys},
+    },
+};
+
+/// One sentence for each observation of a host that an unfinished migration, switch or drain makes important.
+#[must_use]
+pub fn hazards(ledger: &Ledger) -> Vec<Text> {
+    let mut hazards = Vec::new();
+    for (id, node) in &ledger.nodes {
+        for (name, observations) in node.examination.iter().flat_map(|found| &found.observations) {
+            let Some(workload) = ledger.workloads.get(name) else { continue };
+            let host = &node.profile.name;
+            hazards.extend(observations.iter().filter_map(|HostObservation { concern, text }| {
+                match concern {
+                    Concern::UnreplicatedWrites => {
+                        leaves(workload, *id, node).then(|| protection::LEAVES_DATA.with(&[name, host, text]))
+                    }
+                    Concern::StartProblem => arrives(ledger, workload, *id).then(|| {
+                        protection::DOUBTFUL_TARGET.with(&[
+                            name,
+                            host,
+                            &standbys::START_WOULD_FAIL.with(&[text]),
+                        ])
+                    }),
+                    Concern::Downgrade => arrives(ledger, workload, *id)
+                        .then(|| protection::DOUBTFUL_TARGET.with(&[name, host, text])),
+                    Concern::Difference | Concern::ChangedFile => None,
+                }
+            }));
+        }
+    }
+    hazards
+}
+
+fn leaves(workload: &Workload, id: NodeId, node: &Node) -> bool {
+    workload.slots.values().any(|slot| slot.moving.is_some_and(|order| order.from == id))
+        || (node.scheduling.is_drained() && workload.placed().any(|placement| placement.node == id))
+}
+
+fn arrives(ledger: &Ledger, workload: &Workload, id: NodeId) -> bool {
+    let switch = Database::of(ledger, workload).and_then(|database| database.roles.switch);
+    switch.is_some_and(|switch| switch.to == id)
+        || workload.slots.values().any(|slot| slot.moving.is_some_and(|order| order.to == Some(id)))
+}
