@@ -3,12 +3,26 @@
 //! Passing health checks don't prove that. After a signal, nginx ignores an invalid file and keeps serving. An application
 //! may open its port, and exit at its first login to a database.
 
-use super::state::Retrial;
+use super::state::{Retrial, Rotation};
 use crate::{
     ledger::{Ledger, Placement, Workload, instances::apply::ReportedInstance},
     limits::SECRET_PROBATION_MS,
     time::WallTime,
 };
+
+impl Rotation {
+    /// No start may have proven `version`, so the oldest of the versions before it stays in reserve.
+    pub(super) fn replace_last_good(&mut self, name: &str, version: u64) {
+        let earlier = [
+            self.last_good.insert(name.to_owned(), version),
+            self.on_probation.remove(name),
+            self.reserve.remove(name),
+        ];
+        if let Some(oldest) = earlier.into_iter().flatten().min() {
+            self.reserve.insert(name.to_owned(), oldest);
+        }
+    }
+}
 
 impl Workload {
     /// Whether the service has recovered from a failed probation, so that a start would test only the new values.
@@ -96,6 +110,34 @@ impl Ledger {
             // Instances that were only reloaded may have ignored the value, and must not accept it again.
             for reloaded in workload.placed_mut().filter(|placed| placed.secrets.in_variables < version) {
                 reloaded.secrets.in_files = reloaded.secrets.in_files.min(version - 1);
+            }
+        }
+    }
+
+    /// Failing starts cycle through the new values, the previous ones, and the older ones in reserve.
+    pub(super) fn fail_last_good_values(&mut self, name: &str) {
+        let Some(workload) = self.workloads.get_mut(name) else { return };
+        let Some(Rotation { refusal: Some(refusal), last_good, reserve, .. }) =
+            workload.rotation.as_deref_mut()
+        else {
+            return;
+        };
+        if !refusal.starts_with_last_good {
+            return;
+        }
+        reserve.retain(|secret, version| {
+            let stored = self.secrets.values.get(secret);
+            stored.is_some_and(|found| found.earlier.iter().any(|kept| kept.version == *version))
+        });
+        let has_older =
+            last_good.iter().any(|(secret, failed)| reserve.get(secret).is_some_and(|other| other < failed));
+        refusal.starts_with_last_good = has_older;
+        for (secret, failed) in last_good {
+            // All secrets move in the same direction, so that a certificate stays with its key.
+            if let Some(other) = reserve.get_mut(secret)
+                && (*other < *failed) == has_older
+            {
+                core::mem::swap(failed, other);
             }
         }
     }

@@ -76,11 +76,9 @@ impl Ledger {
         for (user, is_accepted) in users {
             let Some(workload) = self.workloads.get_mut(&user) else { continue };
             let rotation = workload.rotation.get_or_insert_default();
-            rotation.on_probation.remove(name);
             rotation.retrial = None;
-            let last_good = &mut rotation.last_good;
-            if is_accepted || !last_good.contains_key(name) {
-                last_good.insert(name.to_owned(), present.version);
+            if is_accepted || !rotation.last_good.contains_key(name) {
+                rotation.replace_last_good(name, present.version);
             }
         }
         earlier.push(present);
@@ -221,10 +219,8 @@ impl Ledger {
             .any(|used| on_trial.iter().any(|tried| tried == used));
         if had_new_value {
             self.refuse_new_values(entry, name, &describe_failure(*exit, detail));
-        } else if (slot.failure.is_some() || !is_first_exit)
-            && let Some(Rotation { refusal: Some(refusal), .. }) = self.rotation_mut(name)
-        {
-            refusal.starts_with_last_good = false;
+        } else if slot.failure.is_some() || !is_first_exit {
+            self.fail_last_good_values(name);
         }
     }
 
@@ -262,6 +258,7 @@ impl Ledger {
                 rotation.ordered.remove(secret);
             }
             rotation.on_probation.retain(|secret, _| !proven.contains(secret));
+            rotation.reserve.retain(|secret, _| !proven.contains(secret));
         }
         workload
             .rotation
@@ -279,18 +276,23 @@ impl Ledger {
             return;
         }
         let mut needed: BTreeMap<&str, BTreeSet<u64>> = BTreeMap::new();
+        let mut reserved: BTreeSet<u64> = BTreeSet::new();
         for rotation in self.workloads.marked(Mark::Rotating).filter_map(|(_, found)| found.rotation.as_ref())
         {
             for (name, version) in rotation.last_good.iter().chain(&rotation.on_probation) {
                 needed.entry(name).or_default().insert(*version);
             }
+            reserved.extend(rotation.reserve.values().copied());
         }
         let mut over_limit = Vec::new();
         for (name, secret) in self.secrets.values.iter_mut() {
             let versions = needed.remove(name.as_str()).unwrap_or_default();
-            secret.earlier.retain(|value| versions.contains(&value.version));
+            let is_needed = |value: &StoredSecret| versions.contains(&value.version);
+            secret.earlier.retain(|value| is_needed(value) || reserved.contains(&value.version));
             if secret.earlier.len() > EARLIER_VALUES_MAX {
-                secret.earlier.remove(0);
+                // The reserve of one service must not displace the last good value of another.
+                let dropped = secret.earlier.iter().position(|value| !is_needed(value)).unwrap_or(0);
+                secret.earlier.remove(dropped);
                 over_limit.push(name.clone());
             }
         }

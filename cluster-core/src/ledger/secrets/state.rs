@@ -66,6 +66,9 @@ pub struct Rotation {
     pub on_probation: BTreeMap<String, u64>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub retrial: Option<Retrial>,
+    /// A second earlier version of each secret that was set again during its probation.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reserve: BTreeMap<String, u64>,
 }
 
 /// Values that have failed their probation are tried once more, because the failures may have had another cause.

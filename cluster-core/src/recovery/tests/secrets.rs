@@ -235,6 +235,31 @@ fn a_value_that_was_reloaded_without_a_check_is_refused_when_starts_fail() {
     assert!(play.count("placed web") > 3);
 }
 
+/// Returns the version of the new value.
+fn reload_new_value(play: &mut Play) -> u64 {
+    set(play, KEY, true);
+    let version = newest(play);
+    assert_eq!([(); 3].map(|()| finish(play, Ok(version))), [0, 1, 2].map(Some));
+    play.run(10_000);
+    version
+}
+
+#[test]
+fn the_value_of_the_last_start_outlasts_several_unchecked_reloads() {
+    let mut play = running_at(5, web());
+    let proven = newest(&play);
+    let [_, previous, latest] = [(); 3].map(|()| reload_new_value(&mut play));
+    assert_eq!(play.ledger.secrets.values["db"].earlier.len(), 2);
+    for (restarts, expected) in (1..).zip([latest, latest, previous, proven, latest, previous]) {
+        let preferred = last_good(&play, "web").filter(|kept| kept.is_preferred);
+        let (version, through) =
+            preferred.map_or((latest, latest), |kept| (kept.versions["db"], kept.through));
+        assert_eq!(version, expected, "start {restarts}");
+        play.report("web", 0, Report::SecretsLoaded { through });
+        play.report("web", 0, exited(restarts));
+    }
+}
+
 #[test]
 fn the_earlier_value_is_dropped_a_minute_after_a_start_with_the_new_one() {
     let mut play = running_at(5, app());
