@@ -61,9 +61,11 @@ impl Ledger {
     /// The secrets whose probation is over once this instance has served for `SECRET_PROBATION_MS`.
     #[must_use]
     pub fn values_being_proven(&self, workload: &Workload, placement: &Placement) -> Vec<String> {
+        // An update that removes a secret may still be rolled back.
+        let is_settled = workload.update.is_none();
         let is_being_proven = |name: &&str| {
             self.has_started_with(workload, placement, name)
-                || workload.spec.loaded_secrets().all(|used| used != *name)
+                || (is_settled && workload.spec.loaded_secrets().all(|used| used != *name))
         };
         workload.secrets_on_probation().filter(is_being_proven).map(str::to_owned).collect()
     }

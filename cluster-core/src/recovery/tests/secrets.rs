@@ -261,6 +261,17 @@ fn the_value_of_the_last_start_outlasts_several_unchecked_reloads() {
 }
 
 #[test]
+fn a_failed_update_without_the_secret_does_not_end_its_probation() {
+    let mut play = running_at(5, web());
+    reload_new_value(&mut play);
+    play.run(120_000);
+    play.apply(vec![reloading(FileSource::Content("plain".as_bytes().into()))]);
+    assert_eq!(finish(&mut play, Err("no".into())), Some(0));
+    play.run(10_000);
+    assert_eq!(play.ledger.secrets.values["db"].earlier.len(), 1);
+}
+
+#[test]
 fn the_earlier_value_is_dropped_a_minute_after_a_start_with_the_new_one() {
     let mut play = running_at(5, app());
     set(&mut play, KEY, false);
