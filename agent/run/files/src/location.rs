@@ -13,6 +13,7 @@ use std::{
         unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _},
     },
     path::{Path, PathBuf},
+    time::SystemTime,
 };
 
 const DIRECTORY_MODE: u32 = 0o755;
@@ -27,6 +28,14 @@ pub enum Present {
     Nothing,
     Link(PathBuf),
     File { file: File, attributes: Attributes, sha256: String },
+}
+
+/// Changes when a file is written or replaced.
+#[derive(PartialEq, Eq)]
+pub struct Stamp {
+    inode: u64,
+    bytes: u64,
+    modified: SystemTime,
 }
 
 fn inside(directory: &File, name: impl AsRef<Path>) -> PathBuf {
@@ -107,6 +116,12 @@ impl Location {
 
     pub fn sync(&self) -> io::Result<()> {
         File::open(inside(&self.directory, "."))?.sync_all()
+    }
+
+    /// `None` if the target is missing.
+    pub fn stamp(&self) -> Option<Stamp> {
+        let about = fs::symlink_metadata(self.target()).ok()?;
+        Some(Stamp { inode: about.ino(), bytes: about.len(), modified: about.modified().ok()? })
     }
 
     pub fn examine(&self) -> io::Result<Present> {

@@ -108,6 +108,22 @@ fn a_killed_agent_does_not_lose_the_original() {
 }
 
 #[test]
+fn an_edit_during_a_transaction_is_kept() {
+    let host = Host::new();
+    let files = host.plain(["old", "new"], b"new");
+    let copy = host.store().edited_copy(&files[0].path);
+    let mut transaction = Transaction::stage(host.store(), "web", &files).unwrap();
+    transaction.preview().unwrap();
+    fs::write(host.at("old"), "during the check").unwrap();
+    transaction.apply().unwrap();
+    assert_eq!(fs::read(&copy).unwrap(), b"during the check");
+    fs::write(host.at("old"), "during the reload").unwrap();
+    transaction.undo().unwrap();
+    assert_eq!(fs::read(&copy).unwrap(), b"during the reload");
+    assert!(!host.store().edited_copy(&files[1].path).exists());
+}
+
+#[test]
 fn an_edit_is_kept_and_a_secret_is_not() {
     let host = Host::new();
     let files = [

@@ -1,7 +1,7 @@
 //! Changes the files of one workload together. All methods block on the disk, and the caller holds the paths' locks.
 
 use crate::{
-    location::{Location, Present},
+    location::{Location, Present, Stamp},
     preview::Preview,
     store::{EDITED, ORIGINALS, Original, Record, Store, UNVERIFIED},
     wanted::{Attributes, Content, WantedFile},
@@ -46,6 +46,8 @@ struct Change {
     action: Action,
     /// Whether the target isn't what it was.
     is_touched: bool,
+    /// The target as this transaction found it, or last left it.
+    stamp: Option<Stamp>,
     before: Option<Record>,
     after: Option<Record>,
 }
@@ -88,6 +90,7 @@ impl Transaction {
         location.tidy();
         let before = self.store.record(path);
         self.changes.push(Change {
+            stamp: location.stamp(),
             location,
             action: Action::Keep,
             is_touched: false,
@@ -110,6 +113,7 @@ impl Transaction {
             if change.action == Action::Create {
                 File::create_new(location.target()).map_err(at(&location.path))?;
                 change.is_touched = true;
+                change.stamp = location.stamp();
             }
             preview.add(&location.staged_path(), Path::new(&location.path)).map_err(at(&location.path))?;
         }
@@ -118,7 +122,9 @@ impl Transaction {
 
     /// Renames the files into place. Returns after the fsync of their directories.
     pub fn apply(&mut self) -> Result<(), FileError> {
-        self.changes.iter_mut().try_for_each(|change| change.apply().map_err(at(&change.location.path)))
+        self.changes
+            .iter_mut()
+            .try_for_each(|change| change.apply(&self.store).map_err(at(&change.location.path)))
     }
 
     /// Makes `apply` final.
@@ -243,7 +249,17 @@ impl Change {
         file.sync_all()
     }
 
-    fn apply(&mut self) -> io::Result<()> {
+    /// A check or a reload takes seconds, in which an editor or a renewal script may write the file.
+    fn keep_concurrent_edit(&self, store: &Store) -> io::Result<()> {
+        let stamp = self.location.stamp();
+        if self.action == Action::Keep || stamp.is_none() || stamp == self.stamp {
+            return Ok(());
+        }
+        store.keep(EDITED, &self.location.path, &self.location.examine()?)
+    }
+
+    fn apply(&mut self, store: &Store) -> io::Result<()> {
+        self.keep_concurrent_edit(store)?;
         let location = &self.location;
         match self.action {
             Action::Keep => return Ok(()),
@@ -256,12 +272,17 @@ impl Change {
             Action::Remove => fs::rename(location.target(), location.replaced())?,
         }
         self.is_touched = true;
+        self.stamp = location.stamp();
         location.sync()
     }
 
     fn undo(&self, store: &Store) -> io::Result<()> {
         let location = &self.location;
         if self.is_touched {
+            // The service needs its working file back, even on a full disk.
+            if let Err(error) = self.keep_concurrent_edit(store) {
+                tracing::warn!(path = location.path, %error, "can't keep a file that was changed during a reload");
+            }
             match self.action {
                 Action::Create => fs::remove_file(location.target())?,
                 Action::Replace | Action::Remove => fs::rename(location.replaced(), location.target())?,
