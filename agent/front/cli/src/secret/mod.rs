@@ -144,17 +144,31 @@ async fn set(session: &Session, args: SetArgs) -> Result<(), CliError> {
 async fn wait_for_users(client: &CliClient, secret: &ClusterSecret) -> Result<(), CliError> {
     for workload in &secret.workloads {
         let waited = refresh::wait(client, workload).await;
-        let listed = all(client).await?.into_iter().find(|listed| listed.name == secret.name);
-        if let Some(reason) = listed.unwrap_or_default().refused_by.get(workload) {
-            return Err(CliError::Failed(format!(
-                "{} has refused the new value, and keeps the last good one: {}",
-                or_dash(workload),
-                or_dash(reason)
-            )));
+        if let Some(refusal) = describe_refusal(&all(client).await?, &secret.name, workload) {
+            return Err(CliError::Failed(refusal));
         }
         waited?;
     }
     Ok(())
+}
+
+/// A service gets all its new values together, so the cause may be another secret than `name`.
+fn describe_refusal(listed: &[ClusterSecret], name: &str, workload: &str) -> Option<String> {
+    let reason = or_dash(listed.iter().find(|secret| secret.name == name)?.refused_by.get(workload)?);
+    let others: Vec<String> = listed
+        .iter()
+        .filter(|secret| secret.name != name && secret.refused_by.contains_key(workload))
+        .map(|secret| or_dash(&secret.name))
+        .collect();
+    let refusal =
+        format!("{} has refused the new value, and keeps the last good one: {reason}", or_dash(workload));
+    if others.is_empty() {
+        return Some(refusal);
+    }
+    Some(format!(
+        "{refusal}. The value was tried together with the new value of {}, which may be the cause. All are installed once all are valid.",
+        others.join(", ")
+    ))
 }
 
 fn describe(answer: &SetSecretResponse, restart: bool) -> String {
