@@ -41,6 +41,7 @@ impl Ledger {
             }
         }
         self.forget_earlier_values(entry);
+        self.secrets.forget_rotations_without_values();
         self.forget_unused_keys();
         Ok(Reply::Done)
     }
@@ -120,7 +121,7 @@ impl Ledger {
 
     /// The nodes keep such keys, because older backups need them.
     fn forget_unused_keys(&mut self) {
-        let Secrets { keys, values } = &mut self.secrets;
+        let Secrets { keys, values, suspended: _ } = &mut self.secrets;
         let newest = keys.last().map(|key| key.id);
         let used: BTreeSet<KeyId> =
             values.values().flat_map(StoredSecret::all_values).map(|value| value.key).chain(newest).collect();

@@ -4,4 +4,5 @@ mod apply;
 mod probation;
 mod rotation;
 pub(super) mod state;
+mod suspension;
 mod users;

@@ -48,14 +48,14 @@ impl Ledger {
             && workload.spec_of(placement).loaded_secrets().any(|used| used == name)
     }
 
-    /// Whether a value that this instance accepts needs a probation. One that was checked for a reload doesn't.
+    /// Whether a value that this instance accepts needs a probation. A passed `reload.check` is no proof of a start:
+    /// `nginx -t` accepts a port that is in use.
     pub(super) fn needs_probation(&self, workload: &Workload, placement: &Placement, name: &str) -> bool {
         let spec = workload.spec_of(placement);
         // The reload of a Compose project starts the affected containers again.
-        let is_checked =
-            spec.compose().is_some() || spec.reload.as_ref().is_some_and(|reload| !reload.check.is_empty());
+        let is_proven = spec.compose().is_some();
         self.has_started_with(workload, placement, name)
-            || (!is_checked && spec.loaded_secrets().any(|used| used == name))
+            || (!is_proven && spec.loaded_secrets().any(|used| used == name))
     }
 
     /// The secrets whose probation is over once this instance has served for `SECRET_PROBATION_MS`.

@@ -276,7 +276,8 @@ impl Ledger {
             return;
         }
         let mut needed: BTreeMap<&str, BTreeSet<u64>> = BTreeMap::new();
-        let mut reserved: BTreeSet<u64> = BTreeSet::new();
+        let mut reserved: BTreeSet<u64> =
+            self.secrets.suspended.values().flat_map(Rotation::kept_versions).collect();
         for rotation in self.workloads.marked(Mark::Rotating).filter_map(|(_, found)| found.rotation.as_ref())
         {
             for (name, version) in rotation.last_good.iter().chain(&rotation.on_probation) {

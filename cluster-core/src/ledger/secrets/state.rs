@@ -19,6 +19,9 @@ pub struct Secrets {
     /// The last one encrypts new values.
     pub keys: Vec<SecretKey>,
     pub values: Shared<BTreeMap<String, StoredSecret>>,
+    /// The unfinished rotations of deleted workloads, by name. From feature level 5 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub suspended: BTreeMap<String, Rotation>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -46,6 +46,7 @@ impl Ledger {
                     workload.update = spec.is_service().then_some(Update { version, since: entry.now });
                     workload.scheduled_through = entry.now;
                 }
+                self.secrets.continue_rotation(&mut workload);
                 self.workloads.insert(name.clone(), workload);
                 if spec.storage.has_snapshots() {
                     self.keep_at_directory(name);

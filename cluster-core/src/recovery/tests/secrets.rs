@@ -172,8 +172,30 @@ fn the_last_good_value_outlasts_refused_ones_until_one_is_accepted() {
     set(&mut play, KEY, false);
     let version = newest(&play);
     assert_eq!([(); 4].map(|()| finish(&mut play, Ok(version))), [Some(0), Some(1), Some(2), None]);
-    assert_eq!(play.ledger.workloads["web"].rotation, None);
-    assert!(play.ledger.secrets.values["db"].earlier.is_empty());
+    assert_eq!(last_good(&play, "web"), None);
+    let rotation = play.ledger.workloads["web"].rotation.as_ref().unwrap();
+    assert_eq!(rotation.on_probation["db"], good, "a passed check doesn't prove a start");
+}
+
+#[test]
+fn a_deleted_service_keeps_its_last_good_value_until_the_secret_is_deleted() {
+    let delete = |play: &mut Play| {
+        play.commit(Body::WorkloadDeleted { name: "web".into() });
+        play.run(10_000);
+        assert!(!play.ledger.workloads.contains_key("web"));
+    };
+    let mut play = running_at(5, web());
+    let good = newest(&play);
+    set(&mut play, KEY, true);
+    finish(&mut play, Err("no".into()));
+    delete(&mut play);
+    set(&mut play, KEY, false);
+    play.apply(vec![web()]);
+    let kept = last_good(&play, "web").unwrap();
+    assert_eq!((kept.versions["db"], kept.is_preferred), (good, false));
+    delete(&mut play);
+    assert!(change(&mut play, SecretChange::Deleted { name: "db".into() }));
+    assert!(play.ledger.secrets.suspended.is_empty());
 }
 
 #[test]

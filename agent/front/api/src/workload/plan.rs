@@ -84,6 +84,12 @@ pub fn add_warnings(ledger: &Ledger, planned: &mut [v1::PlannedChange]) {
                 "it is in maintenance, so the change waits until `{end}`, or until `workload start`"
             ));
         }
+        let is_unchecked = workload.spec.reload.as_ref().is_some_and(|reload| reload.check.is_empty());
+        if is_unchecked && !workload.spec.files.is_empty() && change.action() == v1::PlanAction::Update {
+            let note =
+                "without reload.check, an invalid file may go unnoticed until the next start or failover";
+            change.notes.push(note.to_owned());
+        }
         let missing: BTreeSet<&str> =
             workload.spec.secret_names().filter(|name| !ledger.secrets.values.contains_key(*name)).collect();
         change.notes.extend(missing.into_iter().map(|name| secrets::NOT_FOUND.with(&[&name]).into()));
