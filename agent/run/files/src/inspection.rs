@@ -2,7 +2,7 @@
 
 use crate::{
     location::{Location, Present},
-    store::{Record, Store},
+    store::{EDITED, Record, Store},
     wanted::{Attributes, WantedFile},
 };
 use cluster_core::ledger::FileAccess;
@@ -45,6 +45,10 @@ impl Store {
         };
         let original = record.original_attributes();
         if *sha256 == wanted.sha256() {
+            // The cluster drops a value that no start or reload has tried when the secret is set again.
+            if wanted.is_secret() && record.knows_content() && !record.has_installed(&present) {
+                self.keep(EDITED, &wanted.path, &present)?;
+            }
             record = record.with_content_of(wanted);
             self.set_record(&wanted.path, Some(&record))?;
         }

@@ -167,6 +167,18 @@ fn a_changed_secret_is_noticed_and_kept_privately_but_a_rotated_one_is_not() {
 }
 
 #[test]
+fn an_edit_that_was_stored_as_the_secret_outlasts_the_next_value() {
+    let host = Host::new();
+    let secret = |value: &[u8]| host.file("key", Content::Secret(value.to_vec()));
+    host.install("web", &[secret(b"first")]);
+    fs::write(host.at("key"), "edited").unwrap();
+    let stored = secret(b"edited");
+    assert_eq!(host.store().inspect(&stored).unwrap().condition, Condition::Unchanged);
+    host.install("web", &[secret(b"mistyped")]);
+    assert_eq!(fs::read(host.store().edited_copy(&stored.path)).unwrap(), b"edited");
+}
+
+#[test]
 fn failed_attempts_push_no_saved_change_out() {
     let host = Host::new();
     let files = host.plain(["new"], b"new");

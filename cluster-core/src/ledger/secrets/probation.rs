@@ -95,12 +95,18 @@ impl Ledger {
         if is_updated || workload.is_outdated(placement) {
             return;
         }
-        let failed: Vec<(String, u64)> = workload
+        let mut failed: Vec<(String, u64)> = workload
             .secrets_on_probation()
             .filter(|name| self.has_started_with(workload, placement, name))
             .map(|name| (name.to_owned(), self.secrets.values[name].version))
             .collect();
-        let is_first_failure = workload.rotation.as_ref().is_some_and(|found| found.retrial.is_none());
+        let Some(rotation) = workload.rotation.as_deref() else { return };
+        // The latest change is undone first. What earlier changes have replaced may be revoked, or no longer fit the files.
+        let is_latest = |name: &String| !rotation.accepted_earlier.contains(name);
+        if failed.iter().any(|(name, _)| is_latest(name)) {
+            failed.retain(|(name, _)| is_latest(name));
+        }
+        let is_first_failure = rotation.retrial.is_none();
         for (name, version) in failed {
             let Some(workload) = self.workloads.get_mut(reported.workload) else { return };
             let Some(rotation) = workload.rotation.as_deref_mut() else { return };

@@ -253,6 +253,9 @@ impl Ledger {
         }
         let Some(workload) = self.workloads.get_mut(name) else { return Ok(()) };
         if let Some(rotation) = workload.rotation.as_deref_mut() {
+            if !accepted.is_empty() {
+                rotation.accepted_earlier = rotation.on_probation.keys().cloned().collect();
+            }
             for secret in &accepted {
                 rotation.on_probation.extend(rotation.last_good.remove_entry(secret));
                 rotation.ordered.remove(secret);

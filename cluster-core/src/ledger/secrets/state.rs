@@ -72,6 +72,9 @@ pub struct Rotation {
     /// A second earlier version of each secret that was set again during its probation.
     #[serde(default, skip_serializing_if = "is_default")]
     pub reserve: BTreeMap<String, u64>,
+    /// The secrets that were already on probation when later values were accepted.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub accepted_earlier: BTreeSet<String>,
 }
 
 /// Values that have failed their probation are tried once more, because the failures may have had another cause.

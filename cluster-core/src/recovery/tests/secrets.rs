@@ -8,8 +8,8 @@ use crate::{
     host::{LastGood, Provision},
     ids::NodeId,
     ledger::{
-        Body, Examination, Exit, FileSource, KeyId, Kind, Obstacle, Reply, Report, Secret, SecretChange,
-        WorkloadSpec,
+        Body, Examination, Exit, FileSource, FileSpec, KeyId, Kind, Obstacle, Reply, Report, Secret,
+        SecretChange, WorkloadSpec,
     },
 };
 
@@ -279,6 +279,32 @@ fn the_value_of_the_last_start_outlasts_several_unchecked_reloads() {
         assert_eq!(version, expected, "start {restarts}");
         play.report("web", 0, Report::SecretsLoaded { through });
         play.report("web", 0, exited(restarts));
+    }
+}
+
+#[test]
+fn failing_starts_undo_the_latest_change_first() {
+    let set_key = |play: &mut Play| {
+        change(play, SecretChange::Set { name: "key".into(), key: KEY, sealed: [1].into(), refresh: true });
+        play.ledger.secrets.values["key"].version
+    };
+    let mut play = with_secret(KEY);
+    set_key(&mut play);
+    let mut spec = web();
+    spec.files.insert("/etc/web.key".to_owned(), FileSpec::new(FileSource::Secret("key".into())));
+    play.apply(vec![spec]);
+    play.run(10_000);
+    let renewed = set_key(&mut play);
+    assert_eq!([(); 3].map(|()| finish(&mut play, Ok(renewed))), [0, 1, 2].map(Some));
+    play.run(10_000);
+    let mut through = reload_new_value(&mut play);
+    for (restarts, undone) in [(2, vec!["db"]), (3, vec!["db", "key"])] {
+        play.report("web", 0, Report::SecretsLoaded { through });
+        play.report("web", 0, exited(restarts));
+        let kept = last_good(&play, "web").unwrap();
+        assert!(kept.is_preferred);
+        assert_eq!(kept.versions.into_keys().collect::<Vec<_>>(), undone);
+        through = kept.through;
     }
 }
 
