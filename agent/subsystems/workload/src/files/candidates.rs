@@ -30,17 +30,24 @@ impl Installation {
         let Some(values) = self.values.with_earlier(&last_good.versions) else { return vec![newest] };
         let (old, new) = (contents(&self.spec, &values), contents(&self.spec, &self.values));
         newest.mismatch = key_pairs::find_mismatch(&old, &new);
-        // An update may have brought the certificate for a key that was refused.
-        let is_preferred = last_good.is_preferred && key_pairs::find_mismatch(&new, &old).is_none();
+        // An update may have brought the certificate for the newest key, so that the earlier key no longer fits.
+        let mut versions = last_good.versions.clone();
+        for pair in key_pairs::split_pairs(&new, &old) {
+            versions.remove(pair.key);
+            versions.remove(pair.certificate);
+        }
+        let Some(values) = self.values.with_earlier(&versions).filter(|_| !versions.is_empty()) else {
+            return vec![newest];
+        };
         let mut installation = Self { values: Arc::new(values), ..self.clone() };
-        installation.spec.exec.secrets = variables_with(&self.spec, &last_good.versions);
+        installation.spec.exec.secrets = variables_with(&self.spec, &versions);
         let earlier = Candidate {
             installation,
-            earlier_secrets: last_good.versions.clone(),
+            earlier_secrets: versions,
             secrets_through: last_good.through,
             mismatch: None,
         };
-        if is_preferred { vec![earlier, newest] } else { vec![newest, earlier] }
+        if last_good.is_preferred { vec![earlier, newest] } else { vec![newest, earlier] }
     }
 
     /// Describes a certificate and a key that match in the running version, but not in this one.

@@ -15,12 +15,25 @@ pub type Contents<'a> = BTreeMap<&'a str, &'a [u8]>;
 
 /// Describes the first key that had a certificate, and has none now.
 pub fn find_mismatch(last_good: &Contents<'_>, newest: &Contents<'_>) -> Option<Text> {
-    last_good.iter().find_map(|(key, value)| {
-        let certificate = certificate_of(&public_key(value)?, last_good)?;
-        let is_unmatched = newest.contains_key(certificate)
-            && certificate_of(&public_key(newest.get(key)?)?, newest).is_none();
-        is_unmatched.then(|| secrets::KEY_MISMATCH.with(&[&certificate, key]))
-    })
+    let split = split_pairs(last_good, newest);
+    split.first().map(|pair| secrets::KEY_MISMATCH.with(&[&pair.certificate, &pair.key]))
+}
+
+/// The names or paths of a certificate and its key.
+pub struct Pair<'a> {
+    pub certificate: &'a str,
+    pub key: &'a str,
+}
+
+/// The pairs that match in `before`, but not in `after`.
+pub fn split_pairs<'a>(before: &Contents<'a>, after: &Contents<'_>) -> Vec<Pair<'a>> {
+    let split = before.iter().filter_map(|(&key, value)| {
+        let certificate = certificate_of(&public_key(value)?, before)?;
+        let is_unmatched =
+            after.contains_key(certificate) && certificate_of(&public_key(after.get(key)?)?, after).is_none();
+        is_unmatched.then_some(Pair { certificate, key })
+    });
+    split.collect()
 }
 
 /// The SubjectPublicKeyInfo of a private key in PEM. `None` also for an encrypted key, and for a rare algorithm.
