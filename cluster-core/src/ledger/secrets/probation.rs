@@ -11,7 +11,7 @@ use crate::{
 };
 
 impl Rotation {
-    /// No start may have proven `version`, so the oldest of the versions before it stays in reserve.
+    /// The service may never have started with `version`, so the oldest of the versions before it stays in reserve.
     pub(super) fn replace_last_good(&mut self, name: &str, version: u64) {
         let earlier = [
             self.last_good.insert(name.to_owned(), version),
