@@ -17,27 +17,25 @@ pub fn hazards(ledger: &Ledger) -> Vec<Text> {
     for (id, node) in &ledger.nodes {
         for (name, observations) in node.examination.iter().flat_map(|found| &found.observations) {
             let Some(workload) = ledger.workloads.get(name) else { continue };
-            let host = &node.profile.name;
-            hazards.extend(observations.iter().filter_map(|HostObservation { concern, text }| {
-                match concern {
-                    Concern::UnreplicatedWrites => {
-                        leaves(workload, *id, node).then(|| protection::LEAVES_DATA.with(&[name, host, text]))
-                    }
-                    Concern::StartProblem => arrives(ledger, workload, *id).then(|| {
-                        protection::DOUBTFUL_TARGET.with(&[
-                            name,
-                            host,
-                            &standbys::START_WOULD_FAIL.with(&[text]),
-                        ])
-                    }),
-                    Concern::Downgrade => arrives(ledger, workload, *id)
-                        .then(|| protection::DOUBTFUL_TARGET.with(&[name, host, text])),
-                    Concern::Difference | Concern::ChangedFile => None,
-                }
-            }));
+            hazards.extend(observations.iter().filter_map(|found| hazard(ledger, workload, *id, found)));
         }
     }
     hazards
+}
+
+fn hazard(ledger: &Ledger, workload: &Workload, id: NodeId, observation: &HostObservation) -> Option<Text> {
+    let HostObservation { concern, text } = observation;
+    let node = ledger.nodes.get(&id)?;
+    let (name, host) = (&workload.spec.name, &node.profile.name);
+    let doubt = match concern {
+        Concern::UnreplicatedWrites => {
+            return leaves(workload, id, node).then(|| protection::LEAVES_DATA.with(&[name, host, text]));
+        }
+        Concern::StartProblem => standbys::START_WOULD_FAIL.with(&[text]),
+        Concern::Downgrade => text.clone(),
+        Concern::Difference | Concern::ChangedFile => return None,
+    };
+    arrives(ledger, workload, id).then(|| protection::DOUBTFUL_TARGET.with(&[name, host, &doubt]))
 }
 
 fn leaves(workload: &Workload, id: NodeId, node: &Node) -> bool {
