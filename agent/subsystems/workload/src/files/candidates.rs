@@ -30,12 +30,7 @@ impl Installation {
         let Some(values) = self.values.with_earlier(&last_good.versions) else { return vec![newest] };
         let (old, new) = (contents(&self.spec, &values), contents(&self.spec, &self.values));
         newest.mismatch = key_pairs::find_mismatch(&old, &new);
-        // An update may have brought the certificate for the newest key, so that the earlier key no longer fits.
-        let mut versions = last_good.versions.clone();
-        for pair in key_pairs::split_pairs(&new, &old) {
-            versions.remove(pair.key);
-            versions.remove(pair.certificate);
-        }
+        let versions = key_pairs::without_renewed_pairs(&last_good.versions, &old, &new);
         let Some(values) = self.values.with_earlier(&versions).filter(|_| !versions.is_empty()) else {
             return vec![newest];
         };

@@ -19,14 +19,29 @@ pub fn find_mismatch(last_good: &Contents<'_>, newest: &Contents<'_>) -> Option<
     split.first().map(|pair| secrets::KEY_MISMATCH.with(&[&pair.certificate, &pair.key]))
 }
 
+/// Those of the last good `versions` to which secrets can return. An update may have brought the certificate for the
+/// newest key, so that the earlier key no longer fits.
+pub fn without_renewed_pairs(
+    versions: &BTreeMap<String, u64>,
+    last_good: &Contents<'_>,
+    newest: &Contents<'_>,
+) -> BTreeMap<String, u64> {
+    let mut versions = versions.clone();
+    for pair in split_pairs(newest, last_good) {
+        versions.remove(pair.key);
+        versions.remove(pair.certificate);
+    }
+    versions
+}
+
 /// The names or paths of a certificate and its key.
-pub struct Pair<'a> {
-    pub certificate: &'a str,
-    pub key: &'a str,
+struct Pair<'a> {
+    certificate: &'a str,
+    key: &'a str,
 }
 
 /// The pairs that match in `before`, but not in `after`.
-pub fn split_pairs<'a>(before: &Contents<'a>, after: &Contents<'_>) -> Vec<Pair<'a>> {
+fn split_pairs<'a>(before: &Contents<'a>, after: &Contents<'_>) -> Vec<Pair<'a>> {
     let split = before.iter().filter_map(|(&key, value)| {
         let certificate = certificate_of(&public_key(value)?, before)?;
         let is_unmatched =
@@ -62,6 +77,16 @@ mod tests {
 
     fn contents<'a>(certificate: &'a str, key: &'a str) -> Contents<'a> {
         [("certificate", certificate.as_bytes()), ("key", key.as_bytes())].into()
+    }
+
+    #[test]
+    fn a_key_returns_to_its_last_good_value_only_with_its_certificate() {
+        let ((old, old_key), (new, new_key)) = (pair(), pair());
+        let versions = BTreeMap::from([("key".to_owned(), 1), ("password".to_owned(), 2)]);
+        let newest = contents(&new, &new_key);
+        assert_eq!(without_renewed_pairs(&versions, &contents(&old, &old_key), &newest), versions);
+        let returning = without_renewed_pairs(&versions, &contents(&new, &old_key), &newest);
+        assert_eq!(Vec::from_iter(returning.keys()), ["password"]);
     }
 
     #[test]
