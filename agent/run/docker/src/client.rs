@@ -196,10 +196,7 @@ async fn follow(
     let usual_ms = image.stop_timeout_ms.unwrap_or(settings.stop_timeout_ms);
     let stop = async {
         let writer = StatusWriter::new(settings.files.clone());
-        let report_health = async {
-            health::follow(docker, id, settings.ignore_healthcheck, usual_ms, writer).await;
-            pending::<()>().await;
-        };
+        let report_health = health::follow(docker, id, settings.ignore_healthcheck, usual_ms, writer);
         select! {
             _ = terminate.recv() => {}
             () = report_health => {}

@@ -13,6 +13,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 const ASK_WHILE_STARTING_EVERY: Duration = Duration::from_millis(250);
 const ASK_EVERY: Duration = Duration::from_secs(1);
+/// Without a HEALTHCHECK, only a pause changes the status.
+const ASK_WITHOUT_CHECK_EVERY: Duration = Duration::from_secs(5);
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 /// An engine that answers later than this may have made probes fail itself.
 const SLOW_AFTER: Duration = Duration::from_secs(1);
@@ -23,7 +25,7 @@ const FIRST_PROBE_MARGIN: Duration = Duration::from_secs(60);
 /// A container stays ready during a shorter pause, such as that of `docker commit`.
 const SHORT_PAUSE: Duration = Duration::from_secs(20);
 
-/// Follows the health of a running container. Returns once its status can't change any more.
+/// Follows the health of a running container. Never returns.
 pub async fn follow(
     docker: &Docker,
     container: &str,
@@ -33,12 +35,12 @@ pub async fn follow(
 ) {
     let mut judge = Judge::new(stop_timeout_ms, Instant::now());
     if ignore {
-        judge.conclude(&checks::CONTAINER_RUNS.text());
+        judge.ready_without_probes(&checks::CONTAINER_RUNS.text());
     }
-    while !(writer.set(&judge.status) && judge.is_final) {
-        let is_starting = judge.status.readiness == Readiness::Starting;
+    loop {
+        writer.set(&judge.status);
         // A pause freezes this process, too, and fails the engine's probes. So a late answer counts from when it was due.
-        let asked = Instant::now() + if is_starting { ASK_WHILE_STARTING_EVERY } else { ASK_EVERY };
+        let asked = Instant::now() + judge.interval();
         sleep(asked.saturating_duration_since(Instant::now())).await;
         let answer = timeout(ANSWER_WITHIN, docker.inspect_container(container, None)).await;
         let found = answer.ok().and_then(Result::ok);
@@ -46,19 +48,16 @@ pub async fn follow(
             judge.engine_troubled_at = Some(Timestamp::now());
         }
         match found {
-            Some(found) if !judge.is_final => judge.step(Instant::now(), &found),
-            Some(_) => {}
+            Some(found) => judge.step(Instant::now(), &found),
             None => judge.unprobed_since = Instant::now(),
         }
-    }
-    if judge.status.output == checks::HEALTHCHECK_NOT_RUN.text() {
-        say(&checks::HEALTHCHECK_NOT_RUN.text());
     }
 }
 
 struct Judge {
     status: Status,
-    is_final: bool,
+    /// False once it is known that no HEALTHCHECK applies.
+    follows_probes: bool,
     /// When the engine was last slow or away. Probes that began before don't count as failed.
     engine_troubled_at: Option<Timestamp>,
     /// Since when the engine has answered, if it has run no probe.
@@ -74,12 +73,29 @@ impl Judge {
             output: checks::WAITS_FOR_CONTAINER.text(),
             stop_timeout_ms: Some(stop_timeout_ms),
         };
-        Self { status, is_final: false, engine_troubled_at: None, unprobed_since: now, paused_since: None }
+        Self {
+            status,
+            follows_probes: true,
+            engine_troubled_at: None,
+            unprobed_since: now,
+            paused_since: None,
+        }
     }
 
-    fn conclude(&mut self, output: &Text) {
-        (self.status.readiness, self.status.output, self.is_final) =
-            (Readiness::Ready, output.to_owned(), true);
+    fn interval(&self) -> Duration {
+        if self.status.readiness == Readiness::Starting {
+            ASK_WHILE_STARTING_EVERY
+        } else if self.follows_probes || self.paused_since.is_some() {
+            ASK_EVERY
+        } else {
+            ASK_WITHOUT_CHECK_EVERY
+        }
+    }
+
+    fn ready_without_probes(&mut self, output: &Text) {
+        self.status.readiness = Readiness::Ready;
+        self.status.output.clone_from(output);
+        self.follows_probes = false;
     }
 
     /// The engine runs no probe in a paused container, so no failed one would show that it doesn't serve.
@@ -93,7 +109,9 @@ impl Judge {
             (Some(_), false) => {
                 self.paused_since = None;
                 self.status.readiness = Readiness::Ready;
-                self.status.output = checks::HEALTHCHECK_PASSES.text();
+                let reason =
+                    if self.follows_probes { checks::HEALTHCHECK_PASSES } else { checks::CONTAINER_RUNS };
+                self.status.output = reason.text();
             }
             _ => {}
         }
@@ -101,18 +119,22 @@ impl Judge {
 
     fn step(&mut self, now: Instant, found: &ContainerInspectResponse) {
         self.follow_pause(now, found.state.as_ref().is_some_and(|state| state.paused == Some(true)));
+        if !self.follows_probes {
+            return;
+        }
         // Docker calls a container unhealthy that is paused or has ended.
         let state =
             found.state.as_ref().filter(|state| state.running == Some(true) && state.paused != Some(true));
         let Some(state) = state else { return };
         let check = found.config.as_ref().and_then(|config| config.healthcheck.as_ref());
         let Some(check) = check.filter(|check| has_command(check)) else {
-            return self.conclude(&checks::CONTAINER_RUNS.text());
+            return self.ready_without_probes(&checks::CONTAINER_RUNS.text());
         };
         let health = state.health.clone().unwrap_or_default();
         let Some(probe) = health.log.as_ref().and_then(|log| log.last()) else {
             if now.duration_since(self.unprobed_since) > first_probe_within(check) {
-                self.conclude(&checks::HEALTHCHECK_NOT_RUN.text());
+                self.ready_without_probes(&checks::HEALTHCHECK_NOT_RUN.text());
+                say(&self.status.output);
             }
             return;
         };
@@ -185,7 +207,15 @@ mod tests {
     fn a_container_without_a_check_is_ready_once_it_runs() {
         let mut judge = Judge::new(0, Instant::now());
         assert_eq!(step(&mut judge, &ContainerInspectResponse::default()), Starting);
-        assert_eq!((step(&mut judge, &container("NONE", &Value::Null)), judge.is_final), (Ready, true));
+        assert_eq!(step(&mut judge, &container("NONE", &Value::Null)), Ready);
+        assert_eq!(judge.interval(), ASK_WITHOUT_CHECK_EVERY);
+    }
+
+    #[test]
+    fn an_ignored_check_makes_no_container_unhealthy() {
+        let mut judge = Judge::new(0, Instant::now());
+        judge.ready_without_probes(&checks::CONTAINER_RUNS.text());
+        assert_eq!(step(&mut judge, &probed("unhealthy", 1, 1)), Ready);
     }
 
     #[test]
@@ -199,13 +229,18 @@ mod tests {
 
     #[test]
     fn a_container_is_not_ready_during_a_long_pause() {
-        let mut judge = Judge::new(0, Instant::now());
         let paused = serde_json::from_value(json!({ "State": { "Running": true, "Paused": true } })).unwrap();
-        assert_eq!(step(&mut judge, &probed("healthy", 0, 1)), Ready);
-        assert_eq!(step(&mut judge, &paused), Ready);
-        judge.step(Instant::now() + SHORT_PAUSE, &paused);
-        assert_eq!(judge.status.readiness, Starting);
-        assert_eq!(step(&mut judge, &probed("unhealthy", 0, 1)), Ready);
+        let unchecked = container("NONE", &Value::Null);
+        for (before, after) in
+            [(probed("healthy", 0, 1), probed("unhealthy", 0, 1)), (unchecked.clone(), unchecked)]
+        {
+            let mut judge = Judge::new(0, Instant::now());
+            assert_eq!(step(&mut judge, &before), Ready);
+            assert_eq!(step(&mut judge, &paused), Ready);
+            judge.step(Instant::now() + SHORT_PAUSE, &paused);
+            assert_eq!(judge.status.readiness, Starting);
+            assert_eq!(step(&mut judge, &after), Ready);
+        }
     }
 
     #[test]
