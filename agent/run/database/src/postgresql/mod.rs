@@ -282,6 +282,9 @@ impl Engine for Postgresql {
             problems.push(format!("writes to the disk of {} may fail: {cause}", self.host.path.display()));
         }
         problems.extend(self.server.as_ref().and_then(Server::login_problem));
+        problems.extend(
+            self.server.as_ref().and_then(|server| server.read_only_problem(&self.message.orders.spec)),
+        );
         if self.primary.is_some() && self.has_tablespaces {
             problems.push(Error::Tablespaces.to_string());
         }

@@ -9,7 +9,7 @@ use super::{
     locales::Locales,
     primary::{self, Primary},
     process::{Messages, Process},
-    session::{self, Session, SessionError},
+    session::{self, DefaultAccess, READ_ONLY_SETTING, Session, SessionError},
     standby, torn_segment, wal,
 };
 use crate::{
@@ -17,7 +17,10 @@ use crate::{
     protocol::Message,
     say,
 };
-use cluster_core::{database::server::Availability, ledger::REPLICATION_USER};
+use cluster_core::{
+    database::server::Availability,
+    ledger::{DatabaseSpec, REPLICATION_USER},
+};
 use std::{
     fs,
     path::Path,
@@ -51,7 +54,9 @@ pub struct Server {
     pub needs_restart: bool,
     /// It has the settings of the newest orders, and `needs_restart` is about them.
     pub is_current: bool,
-    login: Task<Result<(), SessionError>>,
+    login: Task<Result<DefaultAccess, SessionError>>,
+    /// As the last successful login has found it.
+    default_access: DefaultAccess,
     failed_logins: Option<FailedLogins>,
     locales: Locales,
 }
@@ -88,6 +93,18 @@ impl Server {
     pub fn login_problem(&self) -> Option<String> {
         let failure = self.login_failure().map(|cause| format!("clients can't log in: {cause}"));
         failure.or_else(|| self.locales.problem())
+    }
+
+    /// A standby has this problem, too, because it would refuse writes after a failover. A value in the workload file
+    /// is the user's choice.
+    pub fn read_only_problem(&self, spec: &DatabaseSpec) -> Option<String> {
+        let is_chosen = spec
+            .settings
+            .iter()
+            .any(|(name, value)| name.eq_ignore_ascii_case(READ_ONLY_SETTING) && config::parse::is_on(value));
+        (self.default_access == DefaultAccess::ReadOnly && !is_chosen).then(|| {
+            format!("clients can't write while this server is the primary, because {READ_ONLY_SETTING} is on")
+        })
     }
 
     /// A server that is only slow doesn't count.
@@ -193,6 +210,7 @@ impl Postgresql {
             needs_restart: false,
             is_current: false,
             login: Task::default(),
+            default_access: DefaultAccess::ReadWrite,
             failed_logins: None,
             locales: Locales::default(),
         });
@@ -274,7 +292,8 @@ impl Postgresql {
         server.locales.step(socket.clone());
         let pause = if server.failed_logins.is_some() { REVIEW_EVERY } else { LOGIN_EVERY };
         match server.login.repeat(pause, move || session::try_login(&socket)) {
-            Some(Ok(())) => {
+            Some(Ok(access)) => {
+                server.default_access = access;
                 server.failed_logins = None;
                 self.config.note_login(&self.message.orders);
             }

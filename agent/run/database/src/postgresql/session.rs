@@ -7,7 +7,7 @@ use super::host::USER;
 use bytes::BytesMut;
 use fallible_iterator::FallibleIterator as _;
 use postgres_protocol::message::{
-    backend::{ErrorResponseBody, Message},
+    backend::{ErrorResponseBody, Message, ParameterStatusBody},
     frontend,
 };
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
@@ -19,6 +19,7 @@ use std::{
     time::Duration,
 };
 
+pub const READ_ONLY_SETTING: &str = "default_transaction_read_only";
 const OWN_DATABASE: &str = "postgres";
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// A checkpoint or the creation of a database may take this long.
@@ -35,7 +36,7 @@ const OWN_SESSION: [(&str, &str); 13] = [
     ("lock_timeout", "0"),
     ("session_preload_libraries", ""),
     ("local_preload_libraries", ""),
-    ("default_transaction_read_only", "off"),
+    (READ_ONLY_SETTING, "off"),
     ("default_transaction_isolation", "read committed"),
     ("log_statement", "none"),
     ("log_duration", "off"),
@@ -110,15 +111,28 @@ pub fn ping(socket: &Path) -> Result<()> {
     Ok(stream.read_exact(&mut [0])?)
 }
 
+/// What the transactions of a session may do unless they ask for more.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum DefaultAccess {
+    ReadWrite,
+    /// PostgreSQL announces this at the login from version 14 on.
+    ReadOnly,
+}
+
 /// Logs in with the settings that any client gets.
-pub fn try_login(socket: &Path) -> Result<()> {
-    Session::log_in(socket, OWN_DATABASE, &[]).map(drop)
+pub fn try_login(socket: &Path) -> Result<DefaultAccess> {
+    Session::log_in(socket, OWN_DATABASE, &[]).map(|session| session.default_access)
+}
+
+fn announces_read_only(setting: &ParameterStatusBody) -> bool {
+    matches!((setting.name(), setting.value()), (Ok(READ_ONLY_SETTING), Ok("on")))
 }
 
 pub struct Session {
     stream: UnixStream,
     received: BytesMut,
     is_broken: bool,
+    default_access: DefaultAccess,
 }
 
 impl Session {
@@ -150,7 +164,12 @@ impl Session {
         ];
         let mut request = BytesMut::new();
         frontend::startup_message(identity.iter().chain(settings).copied(), &mut request)?;
-        let mut session = Self { stream: connect(socket)?, received: BytesMut::new(), is_broken: false };
+        let mut session = Self {
+            stream: connect(socket)?,
+            received: BytesMut::new(),
+            is_broken: false,
+            default_access: DefaultAccess::ReadWrite,
+        };
         session.exchange(&request)?;
         Ok(session)
     }
@@ -210,6 +229,9 @@ impl Session {
                     | Message::AuthenticationMd5Password(_)
                     | Message::AuthenticationSasl(_),
                 ) => return Err(SessionError::NeedsPassword),
+                Ok(Message::ParameterStatus(setting)) if announces_read_only(&setting) => {
+                    self.default_access = DefaultAccess::ReadOnly;
+                }
                 Ok(Message::ReadyForQuery(_)) => break,
                 Ok(_) => {}
             }

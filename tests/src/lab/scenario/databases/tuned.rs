@@ -106,9 +106,12 @@ fn mistakes(lab: &mut Lab, _: &Client, roles: Roles, run: &mut Run) -> Result<()
     for (host, name, value) in mistakes {
         lab.sql(host, &format!("alter system set {name} = '{value}'"))?;
     }
-    lab.until_database(0, "both mistakes to be named", |state| {
-        state.problems.concat().matches("of ALTER SYSTEM").count() == mistakes.len()
+    lab.sql(roles.other, "alter system set default_transaction_read_only = on")?;
+    lab.until_database(0, "all mistakes to be named", |state| {
+        let problems = state.problems.concat();
+        problems.matches("of ALTER SYSTEM").count() == mistakes.len() && problems.contains("read_only is on")
     })?;
+    lab.sql(roles.other, "alter system reset all")?;
     for (host, name, _) in mistakes {
         // Holdfast's own file has `ssl`, for its own certificate.
         let altered =

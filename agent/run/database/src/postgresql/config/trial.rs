@@ -121,7 +121,7 @@ impl<'t> Trial<'t> {
         command.args(HARMLESS);
         command.args(choice.get("stats_temp_directory").map(|_| "--stats_temp_directory=pg_stat_tmp"));
         let server = self.start(&mut command, &self.scratch_dir(), STARTS_WITHIN)?;
-        let login = session::try_login(&self.socket()).and_then(|()| self.compile_patterns(choice));
+        let login = session::try_login(&self.socket()).and_then(|_| self.compile_patterns(choice));
         server.stop(STARTS_WITHIN);
         match login {
             // A busy host says nothing about the settings.
@@ -140,7 +140,7 @@ impl<'t> Trial<'t> {
         let server =
             self.start(self.postgres(&self.host.path).args(HARMLESS), &self.host.path, STARTS_WITHIN)?;
         let answer =
-            session::try_login(&self.socket()).and_then(|()| ask(&mut Session::for_work(&self.socket())?));
+            session::try_login(&self.socket()).and_then(|_| ask(&mut Session::for_work(&self.socket())?));
         server.stop(STARTS_WITHIN);
         answer.map_err(Failure::Login)
     }
