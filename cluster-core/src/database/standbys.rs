@@ -49,6 +49,15 @@ impl Database<'_> {
         })
     }
 
+    /// Whether the leader is about to choose another confirming standby, and not as a step of an operator's command.
+    /// No standby can be promoted during that change.
+    #[must_use]
+    pub fn awaits_other_confirmer(&self) -> bool {
+        let Confirming::Standby(present) = self.roles.confirming else { return false };
+        let is_planned = || self.roles.switch.is_some() || self.is_to_end(present);
+        self.best_standby().is_some_and(|best| best != present) && !is_planned()
+    }
+
     /// The standby that is best for a planned switch.
     #[must_use]
     pub fn best_next_primary(&self) -> Option<NodeId> {

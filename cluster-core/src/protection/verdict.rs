@@ -151,6 +151,8 @@ impl Survey<'_> {
             protection::NO_COMPLETE_COPY
         } else if copies.spec.strict && current.len() < 2 && copies.workload.spec.replicas > 2 {
             protection::STRICT
+        } else if copies.awaits_other_confirmer() {
+            return Err(known_risk(protection::CONFIRMER_CHANGES.text()));
         } else {
             return Ok(());
         };

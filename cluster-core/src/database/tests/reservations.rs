@@ -1,7 +1,11 @@
 //! Standbys whose hosts have an older package.
 
 use super::*;
-use crate::{ledger::Concern, recovery::reservations::report};
+use crate::{
+    ledger::Concern,
+    protection::{State, Survey},
+    recovery::reservations::report,
+};
 
 fn observes(story: &mut Story, node: &str, concern: Concern) {
     let body = report(id(node), story.database().name(), concern);
@@ -16,6 +20,19 @@ fn a_standby_with_an_older_package_confirms_last() {
     assert_eq!(story.database().best_next_primary(), Some(id("n3")));
     observes(&mut story, "n3", Concern::Downgrade);
     assert_eq!(story.database().best_standby(), Some(id("n2")));
+}
+
+#[test]
+fn a_database_is_not_protected_just_before_another_standby_confirms() {
+    let state =
+        |story: &Story| Survey::new(&story.0.ledger, [].into()).protection(story.database().workload).state;
+    for concern in [Concern::StartProblem, Concern::Downgrade] {
+        for (standby, expected) in [("n2", State::AtRisk), ("n3", State::Protected)] {
+            let mut story = Story::whole(|_| ());
+            observes(&mut story, standby, concern);
+            assert_eq!(state(&story), expected, "{concern:?} on {standby}");
+        }
+    }
 }
 
 #[test]

@@ -36,4 +36,5 @@ templates! {
     7040 REPLICA_FAILED "its replica has failed"
     7041 LEAVES_DATA "{0} leaves {1} without some of its data: {2}"
     7042 DOUBTFUL_TARGET "{0} moves to {1}, where {2}"
+    7043 CONFIRMER_CHANGES "its confirming standby is being replaced"
 }
