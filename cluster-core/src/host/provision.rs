@@ -1,6 +1,10 @@
 //! What a host needs besides the specification to give an instance its files and secrets.
 
-use crate::ledger::{FileAccess, Ledger, Workload};
+use crate::{
+    database::volume::Volume,
+    ids::Generation,
+    ledger::{FileAccess, Ledger, Workload},
+};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -9,6 +13,17 @@ pub struct Provision {
     pub last_good: Option<LastGood>,
     /// As `Workload::file_access`.
     pub file_access: BTreeMap<String, Option<FileAccess>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volume: Option<VolumeFiles>,
+}
+
+/// Files in a volume move between hosts, so a host's own records don't tell what was last installed there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeFiles {
+    /// That of the volume's primary. While it stays the same, no other host has had the volume.
+    pub generation: Generation,
+    /// No update is under way, so some host has already installed this version's files.
+    pub were_installed: bool,
 }
 
 /// The alternative to the newest values of secrets. An instance gets all of these values, or none.
@@ -25,7 +40,11 @@ pub struct LastGood {
 impl Provision {
     #[must_use]
     pub fn of(ledger: &Ledger, workload: &Workload) -> Self {
-        Self { last_good: LastGood::of(ledger, workload), file_access: workload.file_access.clone() }
+        let volume = Volume::of_service(ledger, &workload.spec.name).map(|volume| VolumeFiles {
+            generation: volume.copies.generation(),
+            were_installed: workload.update.is_none() && workload.good_version != 0,
+        });
+        Self { last_good: LastGood::of(ledger, workload), file_access: workload.file_access.clone(), volume }
     }
 
     #[must_use]

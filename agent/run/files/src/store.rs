@@ -3,8 +3,10 @@
 use crate::{
     digest,
     location::Present,
+    transaction::{FileError, at},
     wanted::{Attributes, WantedFile},
 };
+use cluster_core::ids::Generation;
 use holdfast_common::{StorageError, files};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -23,7 +25,7 @@ const RECORDS: &str = "records";
 pub(crate) const ORIGINALS: &str = "originals";
 /// The files that were changed on this host, before Holdfast overwrote or removed them.
 pub(crate) const EDITED: &str = "edited";
-/// Replaced files whose record had no checksum. They may have been changed, but usually just have an older secret.
+/// Replaced files whose checksum this host didn't know. They may have been changed, but usually just have an older secret.
 pub(crate) const UNVERIFIED: &str = "unverified";
 /// How many earlier copies of one file are kept beside the newest.
 pub(crate) const EARLIER_COPIES_MAX: usize = 9;
@@ -43,6 +45,9 @@ pub(crate) struct Record {
     /// The owner and mode with which it was last installed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attributes: Option<Attributes>,
+    /// For a file in a volume, the generation of the volume in which this host last installed it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub generation: Option<Generation>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,8 +57,9 @@ pub(crate) enum Original {
     Link(PathBuf),
     /// Its content is in `ORIGINALS`.
     File(Attributes),
-    /// It had the secret already, so no copy was made.
-    SameSecret(Attributes),
+    /// No copy was made, because the file had the secret already, or another host had installed it in a volume.
+    #[serde(rename = "same_secret")]
+    NotKept(Attributes),
 }
 
 impl Record {
@@ -66,6 +72,7 @@ impl Record {
             installed: None,
             fingerprint: None,
             attributes: None,
+            generation: None,
         }
     }
 
@@ -92,7 +99,7 @@ impl Record {
 
     pub fn original_attributes(&self) -> Option<Attributes> {
         match &self.original {
-            Original::File(attributes) | Original::SameSecret(attributes) => Some(*attributes),
+            Original::File(attributes) | Original::NotKept(attributes) => Some(*attributes),
             Original::Link(target) => Attributes::of_linked(&self.path, target),
             Original::Absent => None,
         }
@@ -142,6 +149,30 @@ impl Store {
     #[must_use]
     pub fn workloads(&self) -> BTreeSet<String> {
         locked(&self.records).values().flat_map(|record| record.workloads.iter().cloned()).collect()
+    }
+
+    /// Forgets the workload's unwanted files in a volume that another host may have had since this host installed them.
+    /// They are the service's data now, which an outdated original must not replace.
+    pub fn release_moved_files(
+        &self,
+        workload: &str,
+        wanted: &[WantedFile],
+        volume: &Path,
+        generation: Generation,
+    ) -> Result<(), FileError> {
+        let is_released = |path: &&String| {
+            Path::new(path).starts_with(volume) && wanted.iter().all(|file| file.path != **path)
+        };
+        for path in self.paths_of(workload).iter().filter(is_released) {
+            if self.record(path).is_some_and(|record| record.generation != Some(generation)) {
+                tracing::info!(
+                    path,
+                    "a file that is no longer listed stays, because its volume may have moved"
+                );
+                self.set_record(path, None).map_err(at(path))?;
+            }
+        }
+        Ok(())
     }
 
     /// Where the last change of this file is saved when it is overwritten.

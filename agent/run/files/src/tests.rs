@@ -1,4 +1,5 @@
 use super::*;
+use cluster_core::{host::VolumeFiles, ids::Generation};
 use std::{
     fs,
     os::unix::fs::{PermissionsExt as _, symlink},
@@ -35,6 +36,8 @@ impl Host {
             group: None,
             mode: None,
             inheritance: Inheritance::Local,
+            volume: None,
+            is_rotated: false,
         }
     }
 
@@ -249,4 +252,50 @@ async fn only_a_download_with_the_right_checksum_is_kept() {
     assert_eq!(host.store().retain_downloads(&[right.clone(), wrong].into()), [right.clone()].into());
     host.install("app", &[host.file("app.jar", Content::Download(right))]);
     assert_eq!(fs::read(host.at("app.jar")).unwrap(), b"jar");
+}
+
+impl Host {
+    /// Installs files in the directory of `volume`, which stands for a volume that this host has mounted.
+    fn install_in<const N: usize>(&self, volume: &Self, state: VolumeFiles, names: [&str; N]) {
+        let files = volume.plain(names, b"wanted").map(|file| WantedFile { volume: Some(state), ..file });
+        self.store().release_moved_files("web", &files, &volume.at(""), state.generation).unwrap();
+        self.install("web", &files);
+    }
+}
+
+const FIRST_USE: VolumeFiles = VolumeFiles { generation: Generation(1), were_installed: false };
+
+const fn moved(generation: u64) -> VolumeFiles {
+    VolumeFiles { generation: Generation(generation), were_installed: true }
+}
+
+#[test]
+fn originals_return_to_a_volume_that_has_not_moved() {
+    let (volume, host) = (Host::new(), Host::new());
+    host.install_in(&volume, FIRST_USE, ["old", "new"]);
+    host.install_in(&volume, FIRST_USE, []);
+    volume.assert_untouched();
+}
+
+#[test]
+fn a_former_host_leaves_the_files_of_a_volume_that_are_no_longer_listed() {
+    let (volume, first, second) = (Host::new(), Host::new(), Host::new());
+    let names = ["old", "new"];
+    first.install_in(&volume, FIRST_USE, names);
+    second.install_in(&volume, moved(2), names);
+    second.install_in(&volume, moved(2), []);
+    fs::write(volume.at("old"), "newest").unwrap();
+    first.install_in(&volume, moved(3), []);
+    assert_eq!(names.map(|name| fs::read_to_string(volume.at(name)).unwrap()), ["newest", "wanted"]);
+}
+
+#[test]
+fn the_next_host_of_a_volume_keeps_an_edit() {
+    let (volume, first, second) = (Host::new(), Host::new(), Host::new());
+    let names = ["old", "new"];
+    first.install_in(&volume, FIRST_USE, names);
+    fs::write(volume.at("old"), "edit").unwrap();
+    second.install_in(&volume, moved(2), names);
+    let copy = |name| fs::read_to_string(second.store().edited_copy(volume.at(name).to_str().unwrap())).ok();
+    assert_eq!(names.map(copy), [Some("edit".to_owned()), None]);
 }

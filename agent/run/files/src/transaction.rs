@@ -28,7 +28,7 @@ impl ToText for FileError {
     }
 }
 
-fn at(path: &str) -> impl FnOnce(io::Error) -> FileError {
+pub(crate) fn at(path: &str) -> impl FnOnce(io::Error) -> FileError {
     move |source| FileError { path: path.to_owned(), source }
 }
 
@@ -157,24 +157,30 @@ impl Change {
     fn stage(&mut self, store: &Store, workload: &str, wanted: &WantedFile) -> io::Result<()> {
         let present = self.location.examine()?;
         let has_content = matches!(&present, Present::File { sha256, .. } if *sha256 == wanted.sha256());
-        let mut record = match self.before.clone() {
-            Some(known) => known,
-            None => Record::new(
-                &wanted.path,
-                self.keep_original(store, &present, has_content && wanted.is_secret())?,
-            ),
+        let generation = wanted.volume.map(|volume| volume.generation);
+        let comes_from_other_host = wanted.volume.is_some_and(|volume| volume.were_installed)
+            && self.before.as_ref().is_none_or(|known| known.generation != generation);
+        let mut record = if let Some(known) = self.before.clone() {
+            known
+        } else {
+            let needs_no_copy = comes_from_other_host || (has_content && wanted.is_secret());
+            let original = self.keep_original(store, &present, needs_no_copy)?;
+            Record { generation, ..Record::new(&wanted.path, original) }
         };
         record.workloads.insert(workload.to_owned());
         // After a crash, the new file must not be taken for the original.
         store.set_record(&wanted.path, Some(&record))?;
         let attributes = wanted.attributes(record.original_attributes())?;
-        self.after = Some(Record { attributes: Some(attributes), ..record.with_content_of(wanted) });
+        self.after =
+            Some(Record { attributes: Some(attributes), generation, ..record.with_content_of(wanted) });
         if has_content && matches!(&present, Present::File { attributes: found, .. } if *found == attributes)
         {
             return Ok(());
         }
         if has_content {
             self.action = Action::Replace;
+        } else if comes_from_other_host {
+            self.displace_moved(store, &present, wanted)?;
         } else {
             self.displace(store, &present)?;
         }
@@ -194,7 +200,7 @@ impl Change {
         }
         let present = self.location.examine()?;
         match (record.original, &present) {
-            (Original::SameSecret(_), _) | (Original::Absent, Present::Nothing) => Ok(()),
+            (Original::NotKept(_), _) | (Original::Absent, Present::Nothing) => Ok(()),
             (Original::Absent, _) => {
                 self.displace(store, &present)?;
                 self.action = Action::Remove;
@@ -216,11 +222,11 @@ impl Change {
         }
     }
 
-    fn keep_original(&self, store: &Store, present: &Present, is_the_secret: bool) -> io::Result<Original> {
+    fn keep_original(&self, store: &Store, present: &Present, needs_no_copy: bool) -> io::Result<Original> {
         Ok(match present {
             Present::Nothing => Original::Absent,
             Present::Link(target) => Original::Link(target.clone()),
-            Present::File { attributes, .. } if is_the_secret => Original::SameSecret(*attributes),
+            Present::File { attributes, .. } if needs_no_copy => Original::NotKept(*attributes),
             Present::File { attributes, .. } => {
                 store.keep(ORIGINALS, &self.location.path, present)?;
                 Original::File(*attributes)
@@ -238,6 +244,16 @@ impl Change {
             store.keep(folder, &self.location.path, present)?;
         }
         Ok(())
+    }
+
+    /// As `displace`, for a file that has arrived with a volume. It may just have the earlier value of a secret.
+    fn displace_moved(&mut self, store: &Store, present: &Present, wanted: &WantedFile) -> io::Result<()> {
+        let is_known = self.before.as_ref().is_some_and(|record| record.has_installed(present));
+        if is_known || matches!(present, Present::Nothing) {
+            return self.displace(store, present);
+        }
+        self.action = Action::Replace;
+        store.keep(if wanted.is_rotated { UNVERIFIED } else { EDITED }, &self.location.path, present)
     }
 
     fn write(&self, mut content: impl Read, attributes: Attributes) -> io::Result<()> {

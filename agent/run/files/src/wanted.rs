@@ -1,7 +1,7 @@
 //! A file as it should be on this host.
 
 use crate::digest;
-use cluster_core::ledger::FileAccess;
+use cluster_core::{host::VolumeFiles, ledger::FileAccess};
 use holdfast_common::user::{User, find_group, group_name};
 use serde::{Deserialize, Serialize};
 use std::{fs, io, os::unix::fs::MetadataExt as _, path::Path};
@@ -16,6 +16,10 @@ pub struct WantedFile {
     pub group: Option<String>,
     pub mode: Option<u32>,
     pub inheritance: Inheritance,
+    /// Set if the path is in the workload's volume.
+    pub volume: Option<VolumeFiles>,
+    /// One of its secrets has a value that the workload hasn't accepted yet.
+    pub is_rotated: bool,
 }
 
 /// Where the owner, group and mode come from that the workload doesn't name.

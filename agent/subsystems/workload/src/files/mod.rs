@@ -115,7 +115,14 @@ impl Installation {
         let wanted: Vec<WantedFile> =
             self.spec.files.iter().map(|(path, file)| self.wanted(path, file)).collect::<Result<_, _>>()?;
         let (store, name) = (self.store.clone(), self.spec.name.clone());
-        blocking(move || Transaction::stage(store, &name, &wanted)).await
+        let volume = self.spec.storage.volume().map(|volume| volume.path.clone()).zip(self.provision.volume);
+        blocking(move || {
+            if let Some((directory, state)) = volume {
+                store.release_moved_files(&name, &wanted, Path::new(&directory), state.generation)?;
+            }
+            Transaction::stage(store, &name, &wanted)
+        })
+        .await
     }
 
     fn wanted(&self, path: &str, file: &FileSpec) -> Result<WantedFile, Text> {
@@ -142,6 +149,10 @@ impl Installation {
                 .get(path)
                 .cloned()
                 .map_or(Inheritance::Local, Inheritance::Shared),
+            volume: self.provision.volume.filter(|_| is_in_volume(&self.spec, path)),
+            is_rotated: self.provision.last_good.as_ref().is_some_and(|last_good| {
+                file.secret_names().into_iter().any(|name| last_good.versions.contains_key(name))
+            }),
         })
     }
 
@@ -170,6 +181,10 @@ impl Installation {
             Err(why) => Err(undo(applied, refused(why)).await),
         }
     }
+}
+
+fn is_in_volume(spec: &WorkloadSpec, path: &str) -> bool {
+    spec.storage.volume().is_some_and(|volume| Path::new(path).starts_with(&volume.path))
 }
 
 /// The file of the workload that defines its unit.

@@ -2,7 +2,7 @@
 //!
 //! A round looks only at metadata. The files of a workload are read when that metadata or the workload has changed.
 
-use super::Installation;
+use super::{Installation, is_in_volume};
 use crate::health_checks::Process;
 use cluster_core::{
     host::Provision,
@@ -126,10 +126,7 @@ impl Expectation {
 
 /// A file in a volume moves with its owner and mode, and an open file would keep the volume from being unmounted.
 fn watched_paths(spec: &WorkloadSpec) -> impl Iterator<Item = &String> {
-    let volume = spec.storage.volume();
-    spec.files
-        .keys()
-        .filter(move |path| volume.is_none_or(|volume| !Path::new(path).starts_with(&volume.path)))
+    spec.files.keys().filter(|path| !is_in_volume(spec, path))
 }
 
 async fn observe(expectations: Vec<Expectation>, store: Arc<Store>, values: Arc<Values>) -> Vec<Situation> {
