@@ -1,6 +1,7 @@
 //! One version of a project, as the cluster stores it in a secret. Every later release must read this format.
 
 use crate::{Error, image_reference};
+use base64::{Engine as _, prelude::BASE64_STANDARD};
 use cluster_core::ledger::{PinnedImage, WorkloadSpec};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -45,6 +46,9 @@ pub struct Project {
     /// The node on which the first `apply` has looked for the project's containers and data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied_on: Option<String>,
+    /// The `files` whose `uid`, `gid` and `mode` in the Compose file were ignored. Earlier releases applied these keys.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub ignored_access: BTreeSet<String>,
 }
 
 /// An operator's choice is valid once, so that neither a later version nor a restored ledger repeats it.
@@ -143,6 +147,21 @@ pub struct File {
     pub mode: u32,
     pub user: u32,
     pub group: u32,
+}
+
+/// The owner and the mode of a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Access {
+    pub mode: u32,
+    pub user: u32,
+    pub group: u32,
+}
+
+impl File {
+    #[must_use]
+    pub const fn access(&self) -> Access {
+        Access { mode: self.mode, user: self.user, group: self.group }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -252,6 +271,23 @@ impl Project {
 
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         decode_versioned("the project", bytes, VERSION)
+    }
+
+    /// The contents of the confidential files that are stored in the project itself, by their keys in `files`.
+    #[must_use]
+    pub fn inline_files(&self) -> BTreeMap<&str, Vec<u8>> {
+        let inline = self.files.iter().filter_map(|(path, file)| match &file.content {
+            Content::Inline(encoded) => Some((path.as_str(), BASE64_STANDARD.decode(encoded).ok()?)),
+            Content::Directory | Content::Installed(_) | Content::Secret(_) => None,
+        });
+        inline.collect()
+    }
+
+    /// The owners and modes of the files, apart from those in `ignored_access`.
+    #[must_use]
+    pub fn applied_access(&self) -> BTreeMap<String, Access> {
+        let files = self.files.iter().filter(|(path, _)| !self.ignored_access.contains(*path));
+        files.map(|(path, file)| (path.clone(), file.access())).collect()
     }
 
     /// The paths in the data that the services mount, apart from the volumes of their images.

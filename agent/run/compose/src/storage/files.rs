@@ -1,10 +1,10 @@
 //! Writes the files of a version to where the containers mount them.
 
-use super::{Storage, keep_aside};
+use super::{Storage, keep_aside, sync};
 use crate::{
     Error, checksum,
     plan::{CONFIGURATION, Plan, Version},
-    project::{Content, File},
+    project::{Access, Content, File},
 };
 use holdfast_mirror::{Context as _, if_exists};
 use serde::{Deserialize, Serialize};
@@ -15,7 +15,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The checksums of a writable file.
+/// What is known of a writable file. Contents are recorded as checksums.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Written {
     /// What the last version had.
@@ -24,6 +24,9 @@ pub(super) struct Written {
     adopted: Option<String>,
     /// What the last change of `version` has set aside. A rollback brings it back.
     replaced: Option<Replaced>,
+    /// The owner and mode in the last version. Earlier releases recorded none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    access: Option<Access>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,11 +45,18 @@ impl Storage {
         let present = target.is_file().then(|| fs::read(&target).at("read", &target)).transpose()?;
         let present = present.map(|content| checksum(&content));
         let known = self.record.files.get(path).filter(|_| !self.record.copying.contains(path));
-        let mut written = Written { version: wanted.clone(), adopted: None, replaced: None };
+        let access = version.project.files[path].access();
+        let mut written =
+            Written { version: wanted.clone(), adopted: None, replaced: None, access: Some(access) };
         match known {
             None if present.is_some() => written.adopted = present,
-            Some(known) if present.is_some() && known.version == wanted => return Ok(()),
-            Some(known) if present.is_some() && known.adopted.as_ref() == Some(&wanted) => {}
+            Some(known) if present.is_some() && known.version == wanted => {
+                update_access(&target, known.access, access)?;
+                written = Written { access: Some(access), ..known.clone() };
+            }
+            Some(known) if present.is_some() && known.adopted.as_ref() == Some(&wanted) => {
+                update_access(&target, known.access, access)?;
+            }
             _ => {
                 let earlier =
                     known.and_then(|known| known.replaced.as_ref()).filter(|old| old.version == wanted);
@@ -74,7 +84,7 @@ impl Storage {
     }
 
     /// Removes the read-only files that `plan` doesn't mount. Without a plan it removes all, because they aren't synced.
-    pub fn remove_other_files(&self, plan: Option<&Plan>, memory: &Path) -> Result<(), Error> {
+    pub fn remove_other_files(&mut self, plan: Option<&Plan>, memory: &Path) -> Result<(), Error> {
         let services = || plan.into_iter().flat_map(|plan| plan.services.values());
         let is_mounted =
             |path: &Path| services().flat_map(|one| one.mounts.values()).any(|one| one.source == path);
@@ -83,6 +93,7 @@ impl Storage {
                 let path = entry.at("list", &directory)?.path();
                 if !is_mounted(&path) {
                     remove(&path).at("remove", &path)?;
+                    self.edit_copies.retain(|edited, _| !edited.starts_with(&path));
                 }
             }
         }
@@ -113,11 +124,26 @@ fn write(path: &Path, file: &File, content: &[u8]) -> io::Result<()> {
         if_exists(fs::remove_file(path))?;
         fs::File::create(path)?.write_all(content)?;
     }
-    // Only root can give files away, and only root has an engine.
-    if fs::metadata(path)?.uid() == 0 {
-        chown(path, Some(file.user), Some(file.group))?;
+    set_access(path, file.access())
+}
+
+/// Follows a change of the version's owner or mode. A service that has set its own may need them to write the file.
+fn update_access(path: &Path, earlier: Option<Access>, wanted: Access) -> Result<(), Error> {
+    let found = fs::symlink_metadata(path).at("read", path)?;
+    let present = Access { mode: found.mode() & 0o777, user: found.uid(), group: found.gid() };
+    if found.is_file() && earlier == Some(present) && present != wanted {
+        set_access(path, wanted).at("set the owner and mode of", path)?;
+        sync(path)?;
     }
-    fs::set_permissions(path, Permissions::from_mode(file.mode))
+    Ok(())
+}
+
+fn set_access(path: &Path, access: Access) -> io::Result<()> {
+    // Only root can give files away, and only root has an engine.
+    if rustix::process::geteuid().is_root() {
+        chown(path, Some(access.user), Some(access.group))?;
+    }
+    fs::set_permissions(path, Permissions::from_mode(access.mode))
 }
 
 fn remove(path: &Path) -> io::Result<()> {

@@ -2,6 +2,7 @@
 //!
 //! Everything here blocks. Nothing that a service has written is ever deleted.
 
+mod edits;
 mod files;
 mod imports;
 mod last_use;
@@ -10,6 +11,7 @@ mod succession;
 #[cfg(test)]
 mod tests;
 
+pub use edits::Edit;
 pub use imports::{keep_aside, space_for};
 
 use crate::{
@@ -95,6 +97,8 @@ pub struct Storage {
     root: PathBuf,
     record: Record,
     saved: Record,
+    /// The copy of each edited read-only file. Further edits of the file replace that copy, so that copies don't pile up.
+    edit_copies: BTreeMap<PathBuf, PathBuf>,
 }
 
 impl Storage {
@@ -108,7 +112,7 @@ impl Storage {
             Some(bytes) => decode_versioned(&path.display().to_string(), &bytes, VERSION)?,
             None => Record { version: VERSION, ..Record::default() },
         };
-        Ok(Self { root, saved: record.clone(), record })
+        Ok(Self { root, saved: record.clone(), record, edit_copies: BTreeMap::new() })
     }
 
     #[must_use]

@@ -12,7 +12,7 @@ mod tests;
 use crate::{
     config::Config,
     mask::{self, Mask},
-    project::{Condition, Definition, Project, Source, VERSION},
+    project::{Access, Condition, Definition, Project, Source, VERSION},
 };
 use cluster_core::{
     ledger::{FileSource, PortProtocol},
@@ -34,6 +34,8 @@ pub struct Options {
     pub named_profiles: Vec<String>,
     /// `Project::sources` of the present version. A source keeps its data, however the file spells it.
     pub sources: BTreeMap<String, Source>,
+    /// `Project::applied_access` of the present version.
+    pub applied_access: BTreeMap<String, Access>,
 }
 
 #[derive(Debug, Default)]

@@ -6,7 +6,7 @@ use crate::{
     testing::{bind, config, project, read_only, translated, volume},
 };
 use serde_json::json;
-use std::{fs, path::Path};
+use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
 fn of(written: Value) -> Translation {
     translated(Path::new("/srv/shop"), written)
@@ -162,7 +162,7 @@ fn passwords_are_only_in_the_project() {
     fs::write(place.path().join("token"), "other").unwrap();
     let service = json!({
         "volumes": [read_only("./app.ini", "/app.ini"), bind("/mnt/sesame", "/m")],
-        "secrets": [{ "source": "token", "uid": "33", "mode": "0400" }, { "source": "shared" }],
+        "secrets": [{ "source": "token" }, { "source": "shared", "uid": "33", "mode": "0400" }],
     });
     let secrets = json!({ "token": { "file": place.path().join("token") }, "shared": { "external": true } });
     let mut config = config(place.path(), json!({ "services": { "web": service }, "secrets": secrets }));
@@ -178,7 +178,11 @@ fn passwords_are_only_in_the_project() {
     );
     assert!(!result.notes.concat().contains("sesame"), "{:?}", result.notes);
     let token = &result.project.files["secrets/web/token"];
-    assert!(matches!(token.content, Content::Inline(_)) && (token.user, token.mode) == (33, 0o400));
+    assert!(matches!(token.content, Content::Inline(_)));
+    assert_eq!(
+        result.project.files["secrets/web/shared"].access(),
+        Access { mode: 0o400, user: 33, group: 0 }
+    );
     assert!(result.project.services["web"].mounts.contains_key("/run/secrets/token"));
 }
 
@@ -218,4 +222,29 @@ fn dynamic_addresses_keep_clear_of_fixed_ones() {
         json!({ "subnet": "172.29.7.0/24", "ip_range": "172.29.7.128/26", "gateway": "172.29.7.1" })
     );
     assert_eq!(pool_with(["172.29.7.3", "172.29.7.254"]), json!({ "subnet": "172.29.7.0/24" }));
+}
+
+#[test]
+fn a_secret_has_the_mode_of_its_file_unless_an_earlier_release_has_applied_another() {
+    let place = tempfile::tempdir().unwrap();
+    let (source, path) = (place.path().join("token"), "secrets/web/token");
+    fs::write(&source, "sesame").unwrap();
+    let services = json!({ "web": { "secrets": [{ "source": "token", "mode": "0400" }] } });
+    let config =
+        config(place.path(), json!({ "services": services, "secrets": { "token": { "file": source } } }));
+    let apply = |mode: u32, earlier: &Project| {
+        fs::set_permissions(&source, fs::Permissions::from_mode(mode)).unwrap();
+        translate(&config, &Options { applied_access: earlier.applied_access(), ..Options::default() })
+            .project
+    };
+    let adopted = apply(0o644, &Project::default());
+    assert_eq!(adopted.files[path].mode, 0o644);
+    assert_eq!(apply(0o644, &adopted), adopted);
+    let private = apply(0o400, &adopted);
+    assert_eq!(apply(0o644, &private), adopted);
+
+    let mut released = adopted;
+    released.ignored_access.clear();
+    released.files.get_mut(path).unwrap().mode = 0o400;
+    assert_eq!(apply(0o644, &released), released);
 }

@@ -162,6 +162,7 @@ impl Provider {
         let project = &plan.version.project;
         discard::remove_labelled(self.docker(), &format!("{WORKLOAD_LABEL}={}", self.settings.workload))
             .await?;
+        self.save_edits_before_start(plan).await?;
         self.remove_other_files(None).await?;
         self.provide_host_paths(plan).await?;
         if self.awaits_adoption(project).await? {
@@ -245,6 +246,38 @@ impl Provider {
         let copied = self.pending_imports(project).await?;
         self.with_storage(move |storage| storage.commit(&committed)).await?;
         self.mark_originals(project, &copied).await;
+        Ok(())
+    }
+
+    /// Saves and reports what was changed on this host in the read-only files of `plan`.
+    pub async fn save_edits(&self, plan: &Arc<Plan>) -> Result<(), Error> {
+        let plan = plan.clone();
+        self.with_storage(move |storage| {
+            for edit in storage.save_edits(&plan)? {
+                say(&format!(
+                    "{} was changed outside Holdfast, and a start overwrites it; the change is saved as {}",
+                    edit.path.display(),
+                    edit.copy.display()
+                ));
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// As `save_edits`, but a failure is only logged.
+    pub async fn try_save_edits(&self, plan: &Arc<Plan>) {
+        if let Err(error) = self.save_edits(plan).await {
+            say(&format!("can't save the changes of read-only files: {error}"));
+        }
+    }
+
+    /// The last instance may have been killed. An edit that can't be copied mustn't prevent the start.
+    async fn save_edits_before_start(&self, plan: &Arc<Plan>) -> Result<(), Error> {
+        if let Err(error) = self.save_edits(plan).await {
+            let kept = self.with_storage(|storage| storage.keep_read_only_files()).await?;
+            say(&format!("{error}; the earlier read-only files are kept in {}", kept.display()));
+        }
         Ok(())
     }
 

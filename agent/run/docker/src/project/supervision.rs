@@ -41,6 +41,8 @@ const TICK_WHILE_STARTING: Duration = Duration::from_millis(100);
 const TICK: Duration = Duration::from_secs(1);
 /// How often the containers are examined although the engine has reported nothing. Engines have lost events.
 const OBSERVE_EVERY: Duration = Duration::from_secs(10);
+/// How often the read-only files are compared with the version.
+const SAVE_EDITS_EVERY: Duration = Duration::from_secs(10);
 
 pub struct Supervision {
     pub(super) provider: Provider,
@@ -52,6 +54,8 @@ pub struct Supervision {
     launches: JoinSet<(Key, Started)>,
     probes: JoinSet<Event>,
     copiers: JoinSet<()>,
+    /// Has at most one task.
+    edit_check: JoinSet<()>,
     outputs: BTreeMap<Key, SharedOutput>,
     names: BTreeMap<Key, NameService>,
     /// `None`: the containers are to be examined at once.
@@ -76,6 +80,7 @@ impl Supervision {
             launches: JoinSet::new(),
             probes: JoinSet::new(),
             copiers: JoinSet::new(),
+            edit_check: JoinSet::new(),
             outputs: BTreeMap::new(),
             names: BTreeMap::new(),
             observed_at: None,
@@ -104,6 +109,7 @@ impl Supervision {
         self.containers()
             .stop_services(&self.plan.version.project, &self.plan.services.keys().cloned().collect())
             .await;
+        let _disk_hangs = timeout(ANSWER_WITHIN, self.provider.try_save_edits(&self.plan)).await;
         let mut copiers = std::mem::take(&mut self.copiers);
         let _engine_is_away =
             timeout(ANSWER_WITHIN, async { while copiers.join_next().await.is_some() {} }).await;
@@ -137,6 +143,7 @@ impl Supervision {
                 in_maintenance: self.files().is_some_and(ClientFiles::is_in_maintenance),
             });
             self.report();
+            self.check_for_edits();
             while self.copiers.try_join_next().is_some() {}
             let is_quiet = self.supervisor.is_ready(Instant::now()) && !self.update.is_under_way();
             if is_quiet && !is_confirmed {
@@ -149,6 +156,18 @@ impl Supervision {
                 () = changed.notified() => self.observed_at = None,
                 () = sleep(if is_quiet { TICK } else { TICK_WHILE_STARTING }) => {}
             }
+        }
+    }
+
+    /// The check runs in a task, so that a slow disk doesn't delay the restart of a service.
+    fn check_for_edits(&mut self) {
+        while self.edit_check.try_join_next().is_some() {}
+        if self.edit_check.is_empty() {
+            let (provider, plan) = (self.provider.clone(), self.plan.clone());
+            self.edit_check.spawn(async move {
+                provider.try_save_edits(&plan).await;
+                sleep(SAVE_EDITS_EVERY).await;
+            });
         }
     }
 

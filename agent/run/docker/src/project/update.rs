@@ -89,6 +89,10 @@ impl Supervision {
             self.finish_update(Ok(()));
             return Ok(());
         }
+        if let Err(error) = self.provider.save_edits(&earlier).await {
+            self.finish_update(Err(error.to_text()));
+            return Ok(());
+        }
         say(&format!("updating {}", Vec::from_iter(changed.iter().map(String::as_str)).join(", ")));
         if let Err(error) = self.switch_to(next, &changed).await {
             return self.go_back(earlier, error.to_text()).await;
@@ -109,6 +113,7 @@ impl Supervision {
     async fn switch_to(&mut self, next: Arc<Plan>, changed: &BTreeSet<String>) -> Result<(), Error> {
         self.finish_launches().await;
         self.containers().stop_services(&self.plan.version.project, changed).await;
+        self.provider.try_save_edits(&self.plan).await;
         // From here on, going back must replace the same services.
         let present = std::mem::replace(&mut self.plan, next.clone());
         self.containers().remove_services(changed).await?;

@@ -5,7 +5,7 @@ mod succession;
 use super::*;
 use crate::{
     project::{Choice, Decision, Import, Original, Source},
-    testing::{bind, plan, site, version, volume},
+    testing::{bind, plan, read_only, site, version, volume},
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -260,4 +260,60 @@ fn only_a_source_that_is_no_longer_mounted_suggests_a_renaming() {
     host.start(&host.plan(&volume("db", "/db"))).unwrap();
     let has_unused = |name| host.open().has_unused_source(&host.plan(&volume(name, "/db")).version.project);
     assert!(has_unused("store") && !has_unused("db"));
+}
+
+#[test]
+fn a_writable_file_follows_the_mode_of_the_version_unless_the_service_has_set_one() {
+    let host = Host::new();
+    let chmod =
+        |path: &str, mode: u32| fs::set_permissions(host.path(path), Permissions::from_mode(mode)).unwrap();
+    let start_with = |mode: u32| {
+        chmod("shop/app.ini", mode);
+        host.start(&host.plan(&bind("./app.ini", "/app.ini"))).unwrap();
+        fs::metadata(host.path("data/project/app.ini")).unwrap().permissions().mode() & 0o777
+    };
+    host.write("shop/app.ini", "applied");
+    assert_eq!(start_with(0o644), 0o644);
+    host.write("data/project/app.ini", "of the service");
+    assert_eq!(start_with(0o600), 0o600);
+    chmod("data/project/app.ini", 0o660);
+    assert_eq!(start_with(0o644), 0o660);
+    assert_eq!(host.read("data/project/app.ini"), "of the service");
+}
+
+#[test]
+fn an_edit_of_a_read_only_file_is_reported_once_and_outlives_the_file() {
+    // The second file is kept in memory.
+    for applied in ["applied", "PRIVATE KEY"] {
+        let host = Host::new();
+        host.write("shop/app.ini", applied);
+        let (plan, mut storage) = (host.plan(&read_only("./app.ini", "/app.ini")), host.open());
+        let mounted = &plan.services["web"].mounts["/app.ini"].source;
+        for edits in [["draft", "first"], ["draft", "second"]] {
+            storage.provide_mounts(&plan, &web()).unwrap();
+            assert!(storage.save_edits(&plan).unwrap().is_empty());
+            for edit in edits {
+                fs::write(mounted, edit).unwrap();
+                assert_eq!(storage.save_edits(&plan).unwrap().len(), 1);
+            }
+            assert!(host.open().save_edits(&plan).unwrap().is_empty());
+            storage.remove_other_files(None, &host.path("data.memory")).unwrap();
+        }
+        assert_eq!(host.read("data/edited/project/app.ini.kept-1"), "first");
+        assert_eq!(host.read("data/edited/project/app.ini.kept-2"), "second");
+    }
+}
+
+#[test]
+fn an_added_file_is_an_edit_but_one_that_a_power_failure_has_emptied_is_not() {
+    let host = Host::new();
+    host.write("shop/conf/emptied", "applied");
+    host.write("shop/conf/unchanged", "applied");
+    let plan = host.plan(&read_only("./conf", "/conf"));
+    host.start(&plan).unwrap();
+    let mounted = &plan.services["web"].mounts["/conf"].source;
+    fs::write(mounted.join("emptied"), "").unwrap();
+    fs::write(mounted.join("added"), "hotfix").unwrap();
+    assert_eq!(host.open().save_edits(&plan).unwrap().len(), 1);
+    assert_eq!(host.read("data/edited/project/conf/added.kept-1"), "hotfix");
 }
