@@ -75,7 +75,7 @@ impl Host {
         }
     }
 
-    /// `None` while the instance starts or is paused, or the host lacks a new value.
+    /// `None` while the instance can't be reloaded yet, or the host lacks a new value.
     fn begin_reload(&self, turn: &mut Turn<'_>, key: &Key) -> Option<Reload> {
         let order = self.wanted[key].current.reload.as_ref()?;
         let reload = Reload { order: order.id, result: None, reported_at: None };
@@ -83,7 +83,14 @@ impl Host {
             return Some(Reload { result: Some(Err(files::EXITED.text())), ..reload });
         };
         let has_secrets = self.around.newest_secret(order.spec.secret_names()) >= order.secrets_through;
-        if !self.instances[&instance].serves() || !has_secrets {
+        let target = &self.instances[&instance];
+        // A Compose project may need the new files to get ready.
+        let recreates_containers = self.has(Feature::LastGoodSecrets)
+            && order.spec.compose().is_some()
+            && target.running().is_some()
+            && target.paused_since().is_none();
+        let can_reload = target.serves() || recreates_containers;
+        if !can_reload || !has_secrets {
             return None;
         }
         turn.emit(Effect::Reload {

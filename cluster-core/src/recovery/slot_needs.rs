@@ -272,7 +272,16 @@ fn for_present_version(ledger: &Ledger, workload: &Workload, placement: &Placeme
     }
     if !workload.is_outdated(placement) {
         let is_wanted = placement.reload == Some(Reload::Wanted);
-        return if is_wanted && serves { Need::Reload { generation } } else { Need::Nothing };
+        // A process that is starting may not survive a signal. A project only recreates the containers whose files have
+        // changed, and may never get ready without that.
+        let recreates_containers = ledger.has(Feature::LastGoodSecrets)
+            && placement.state == InstanceState::Running
+            && !placement.services.is_empty();
+        return if is_wanted && (serves || recreates_containers) {
+            Need::Reload { generation }
+        } else {
+            Need::Nothing
+        };
     }
     if let Some(other) = relations::awaited_by_update(ledger, workload) {
         return Need::AwaitWorkload(other.spec.name.clone());

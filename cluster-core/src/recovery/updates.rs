@@ -86,7 +86,7 @@ impl Round<'_, '_> {
         for (name, workload) in ledger.workloads.marked(Mark::Rotating) {
             let serving = workload.placed().filter_map(|placed| {
                 let needed = time_to_confirm_values(ledger, workload, placed)?;
-                Some((needed, placed.serves_since(workload.spec_of(placed))?, placed.generation))
+                Some((needed, workload.steady_since(placed)?, placed.generation))
             });
             let Some((needed, serves_since, generation)) = serving.min() else { continue };
             if self.has_lasted(Wait::Trial(generation, serves_since), serves_since, needed) {

@@ -7,7 +7,7 @@ use crate::{
         instances::apply::ReportedInstance,
     },
     limits::{CHECK_OUTPUT_BYTES, SENTENCE_BYTES, SERVICES_MAX, clip},
-    text::{Text, catalogue::compose},
+    text::catalogue::compose,
 };
 use std::collections::BTreeMap;
 
@@ -27,19 +27,25 @@ impl Ledger {
             let before = known.find(|known| known.name == service.name && known.number == service.number);
             service.restarts > before.map_or(0, |before| before.restarts)
         };
-        let failures: Vec<Text> =
-            services.iter().filter(was_restarted).filter_map(|one| one.last_failure.clone()).collect();
+        let restarted: Vec<ServiceStatus> = services.iter().filter(was_restarted).cloned().collect();
         if let Some(readiness) = placement.checks.get_mut(READY_CHECK).filter(|result| result.starting)
             && let Some(why) = ServiceStatus::why_not_ready(&services)
         {
             readiness.output = why.clipped(CHECK_OUTPUT_BYTES);
         }
+        let has_changed = placement.services != services;
         placement.services = services;
         let node = self.node_name(reported.node);
-        for failure in failures {
-            let summary = compose::SERVICE_RESTARTED.with(&[&reported.workload, &node, &failure]);
+        for failure in restarted.iter().filter_map(|service| service.last_failure.as_ref()) {
+            let summary = compose::SERVICE_RESTARTED.with(&[&reported.workload, &node, failure]);
             let fields = [("node", node.clone()), ("index", reported.index.to_string())];
             self.event(entry, EventType::InstanceExited, reported.workload, summary, &fields);
+        }
+        if has_changed {
+            self.note_changed_containers(entry, reported.workload);
+        }
+        if let Some(failed) = restarted.iter().max_by_key(|service| service.restarts) {
+            self.note_failed_container(entry, reported, failed);
         }
     }
 

@@ -132,10 +132,12 @@ impl Ledger {
         let fields =
             [("node", node), ("index", reported.index.to_string()), ("version", version.to_string())];
         self.event(entry, EventType::WorkloadApplied, name, summary, &fields);
-        if let Err(why) = result
-            && self.has_failed_to_load_new_values(reported)
-        {
-            self.refuse_new_values(entry, name, why);
+        match result {
+            Ok(secrets_through) => self.note_reload_in_rotation(entry, reported, finished, *secrets_through),
+            Err(why) if self.has_failed_to_load_new_values(reported) => {
+                self.refuse_new_values(entry, name, why)
+            }
+            Err(_) => {}
         }
     }
 

@@ -32,7 +32,7 @@ impl Workload {
         is_pending
             && self.refusal().is_some()
             && self.slots.values().all(|slot| slot.placement.is_none() || slot.failure.is_none())
-            && self.placed().all(|placed| placed.serves_since(self.spec_of(placed)).is_some())
+            && self.placed().all(|placed| self.steady_since(placed).is_some())
     }
 
     fn secrets_on_probation(&self) -> impl Iterator<Item = &str> {
@@ -41,21 +41,11 @@ impl Workload {
 }
 
 impl Ledger {
-    /// A reload changes only `in_files`, so `in_variables` tells which values the instance had at its start.
+    /// The reload of a process changes only `in_files`, so `in_variables` tells which values the instance had at its start.
     fn has_started_with(&self, workload: &Workload, placement: &Placement, name: &str) -> bool {
         let secret = self.secrets.values.get(name);
         secret.is_some_and(|secret| placement.secrets.in_variables >= secret.version)
             && workload.spec_of(placement).loaded_secrets().any(|used| used == name)
-    }
-
-    /// Whether a value that this instance accepts needs a probation. A passed `reload.check` is no proof of a start:
-    /// `nginx -t` accepts a port that is in use.
-    pub(super) fn needs_probation(&self, workload: &Workload, placement: &Placement, name: &str) -> bool {
-        let spec = workload.spec_of(placement);
-        // The reload of a Compose project starts the affected containers again.
-        let is_proven = spec.compose().is_some();
-        self.has_started_with(workload, placement, name)
-            || (!is_proven && spec.loaded_secrets().any(|used| used == name))
     }
 
     /// The secrets whose probation is over once this instance has served for `SECRET_PROBATION_MS`.
@@ -76,7 +66,7 @@ impl Ledger {
         placement: &Placement,
         now: WallTime,
     ) -> Vec<String> {
-        match placement.serves_since(workload.spec_of(placement)) {
+        match workload.steady_since(placement) {
             Some(since) if now.since_ms(since) >= SECRET_PROBATION_MS => {
                 self.values_being_proven(workload, placement)
             }

@@ -101,6 +101,7 @@ impl Ledger {
             let is_proven =
                 |since| !spec.checks.is_empty() || now.since_ms(since) >= RAN_BEFORE_NEXT_VALUE_MS;
             placement.serves_since(spec).is_some_and(is_proven)
+                && workload.steady_since(placement).is_some()
                 && self.values_on_trial(workload, placement).iter().any(|tried| tried == name)
         };
         workload.slots.values().any(serves)
@@ -199,8 +200,22 @@ impl Ledger {
         else {
             return;
         };
-        let is_first_exit =
-            matches!(report, Report::Restarting { restarts, .. } if *restarts < RESTARTS_ON_PROBATION);
+        let restarts = match report {
+            Report::Restarting { restarts, .. } => *restarts,
+            _ => RESTARTS_ON_PROBATION,
+        };
+        self.judge_failure(entry, reported, restarts, &describe_failure(*exit, detail));
+    }
+
+    /// Chooses the values for the next start, after an instance or one of its containers has failed.
+    pub(super) fn judge_failure(
+        &mut self,
+        entry: &Entry<'_>,
+        reported: ReportedInstance<'_>,
+        restarts: u32,
+        reason: &Text,
+    ) {
+        let is_first_exit = restarts < RESTARTS_ON_PROBATION;
         if !is_first_exit {
             self.fail_probation(reported);
         }
@@ -218,9 +233,32 @@ impl Ledger {
             .loaded_secrets()
             .any(|used| on_trial.iter().any(|tried| tried == used));
         if had_new_value {
-            self.refuse_new_values(entry, name, &describe_failure(*exit, detail));
+            self.refuse_new_values(entry, name, reason);
         } else if slot.failure.is_some() || !is_first_exit {
             self.fail_last_good_values(name);
+        }
+    }
+
+    /// Notes a successful reload, after which the files have the secrets up to version `through`.
+    ///
+    /// If an update of files fails with the new values, the host repeats it with the last good ones. It then reports the
+    /// version just below the first new value.
+    pub(in crate::ledger) fn note_reload_in_rotation(
+        &mut self,
+        entry: &Entry<'_>,
+        reported: ReportedInstance<'_>,
+        order: u64,
+        through: u64,
+    ) {
+        self.note_recreated_containers(entry, reported);
+        let Some(workload) = self.workloads.get(reported.workload) else { return };
+        let has_fallen_back = workload
+            .rotated_secrets()
+            .filter(|name| workload.spec.loaded_secrets().any(|used| used == *name))
+            .filter_map(|name| self.secrets.values.get(name))
+            .any(|secret| secret.version < order && secret.version == through.saturating_add(1));
+        if has_fallen_back && workload.refusal().is_none() {
+            self.refuse_new_values(entry, reported.workload, &secrets::UPDATE_NEEDED_LAST_GOOD.text());
         }
     }
 
@@ -233,7 +271,7 @@ impl Ledger {
     ) -> Checked {
         let workload = self.workloads.get(name).ok_or_else(|| stale("the acceptance"))?;
         let still_serves = |placed: &&Placement| {
-            placed.generation == generation && placed.serves_since(workload.spec_of(placed)) == Some(since)
+            placed.generation == generation && workload.steady_since(placed) == Some(since)
         };
         let placement = workload.placed().find(still_serves).ok_or_else(|| stale("the acceptance"))?;
         let accepted = self.values_on_trial(workload, placement);
@@ -245,9 +283,11 @@ impl Ledger {
         if accepted.is_empty() && proven.is_empty() {
             return Err(stale("the acceptance"));
         }
-        proven.extend(
-            accepted.iter().filter(|secret| !self.needs_probation(workload, placement, secret)).cloned(),
-        );
+        // Each value in use needs a probation, even after a passed `reload.check`: `nginx -t` accepts a port that is taken.
+        let is_unused = |secret: &&String| {
+            workload.spec_of(placement).loaded_secrets().all(|used| used != secret.as_str())
+        };
+        proven.extend(accepted.iter().filter(is_unused).cloned());
         if !accepted.is_empty() {
             self.resume_rotation(name);
         }
@@ -255,6 +295,7 @@ impl Ledger {
         if let Some(rotation) = workload.rotation.as_deref_mut() {
             if !accepted.is_empty() {
                 rotation.accepted_earlier = rotation.on_probation.keys().cloned().collect();
+                rotation.container_failures = 0;
             }
             for secret in &accepted {
                 rotation.on_probation.extend(rotation.last_good.remove_entry(secret));

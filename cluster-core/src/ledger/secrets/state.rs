@@ -75,6 +75,12 @@ pub struct Rotation {
     /// The secrets that were already on probation when later values were accepted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub accepted_earlier: BTreeSet<String>,
+    /// When a container of a Compose project last changed its state, or was recreated. See containers.rs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub containers_changed_at: Option<WallTime>,
+    /// The failures of containers that the secrets may have caused, since values were last accepted.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub container_failures: u32,
 }
 
 /// Values that have failed their probation are tried once more, because the failures may have had another cause.

@@ -16,6 +16,7 @@ pub(crate) mod newest_data;
 mod obstacles;
 mod orders;
 mod placements;
+mod project_secrets;
 mod projects;
 mod quarantine;
 mod relations;

@@ -6,7 +6,7 @@ use crate::ledger::{
     ServiceState, ServiceStatus, Storage, WorkloadSpec,
 };
 
-fn project(content: &str, ports: &[(&str, u16)]) -> WorkloadSpec {
+pub(super) fn project(content: &str, ports: &[(&str, u16)]) -> WorkloadSpec {
     let images = [("web".to_owned(), PinnedImage { name: "web".to_owned(), ..PinnedImage::default() })];
     WorkloadSpec {
         driver: Driver::Compose(Box::new(ComposeSpec { images: images.into(), ..ComposeSpec::default() })),
@@ -25,11 +25,11 @@ fn running() -> Play {
     play
 }
 
-fn placement(play: &Play) -> &Placement {
+pub(super) fn placement(play: &Play) -> &Placement {
     play.ledger.workloads["db"].slots[&0].placement.as_ref().unwrap()
 }
 
-fn reload_order(play: &mut Play) -> Option<u64> {
+pub(super) fn reload_order(play: &mut Play) -> Option<u64> {
     play.run(3_000);
     if let Some(Reload::Ordered { order, .. }) = placement(play).reload { Some(order) } else { None }
 }

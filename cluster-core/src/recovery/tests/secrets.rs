@@ -13,13 +13,13 @@ use crate::{
     },
 };
 
-const KEY: KeyId = KeyId(7);
+pub(super) const KEY: KeyId = KeyId(7);
 
 fn change(play: &mut Play, change: SecretChange) -> bool {
     play.commit(Body::SecretChanged(change)) == Reply::Done
 }
 
-fn set(play: &mut Play, key: KeyId, refresh: bool) -> bool {
+pub(super) fn set(play: &mut Play, key: KeyId, refresh: bool) -> bool {
     change(play, SecretChange::Set { name: "db".into(), key, sealed: [1].into(), refresh })
 }
 
@@ -126,16 +126,16 @@ fn a_start_waits_until_a_host_has_decrypted_the_secret() {
     assert_eq!(play.count("placed"), 1);
 }
 
-fn newest(play: &Play) -> u64 {
+pub(super) fn newest(play: &Play) -> u64 {
     play.ledger.secrets.values["db"].version
 }
 
-fn last_good(play: &Play, name: &str) -> Option<LastGood> {
+pub(super) fn last_good(play: &Play, name: &str) -> Option<LastGood> {
     Provision::of(&play.ledger, &play.ledger.workloads[name]).last_good
 }
 
 /// All hosts have the key, and all instances run with the first value.
-fn running_at(level: u16, spec: WorkloadSpec) -> Play {
+pub(super) fn running_at(level: u16, spec: WorkloadSpec) -> Play {
     let (mut play, name) = (Play::of_level(level, &[""; 3]), spec.name.clone());
     change(&mut play, SecretChange::KeyAdded { id: KEY, holder: NodeId(2) });
     for node in [1, 3].map(NodeId) {

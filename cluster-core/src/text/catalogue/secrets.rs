@@ -40,4 +40,5 @@ templates! {
         installed together once they match"
     4528 OLDEST_VALUE_DROPPED "the oldest value of secret {0} was dropped, because at most {1} earlier \
         values are kept"
+    4529 UPDATE_NEEDED_LAST_GOOD "an update failed with the new value, and succeeded with the last good value"
 }

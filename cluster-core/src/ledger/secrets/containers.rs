@@ -1,0 +1,117 @@
+//! Lets the rotation of secrets see the containers of a Compose project.
+//!
+//! Containers restart inside one instance, which stays ready and keeps its values. So the failure of a container is judged
+//! like the exit of an instance, and the project is restarted if that changes the values for its next start.
+
+use crate::{
+    ledger::{
+        Feature, Ledger, Placement, ServiceState, ServiceStatus, Workload, apply::Entry,
+        instances::apply::ReportedInstance,
+    },
+    time::WallTime,
+};
+use std::collections::BTreeMap;
+
+/// For this long after the start of a project, its containers may exit because they wait for each other.
+const START_GRACE_MS: u64 = 30_000;
+
+impl Workload {
+    /// Since when the instance serves, with all its containers up. Only this time shows that new values work.
+    #[must_use]
+    pub fn steady_since(&self, placement: &Placement) -> Option<WallTime> {
+        let since = placement.serves_since(self.spec_of(placement))?;
+        let Some(changed_at) = self.rotation.as_ref().and_then(|rotation| rotation.containers_changed_at)
+        else {
+            return placement.are_containers_up().then_some(since);
+        };
+        let awaits_fallback = placement.restart_ordered && self.refusal().is_some();
+        (placement.are_containers_up() && !awaits_fallback).then_some(since.max(changed_at))
+    }
+
+    /// The earlier versions that the next start uses. `None` if it tries the newest values.
+    fn fallback_versions(&self) -> Option<BTreeMap<String, u64>> {
+        let rotation = self.rotation.as_ref()?;
+        self.refusal()?.starts_with_last_good.then(|| rotation.last_good.clone())
+    }
+
+    /// Whether the failure of a container at this time says something about the values of the secrets.
+    fn may_blame_secrets(&self, placement: &Placement, now: WallTime) -> bool {
+        let Some(started_at) = placement.started_at else { return false };
+        // The host judges the containers of a reload by itself.
+        let is_changing =
+            placement.is_reloading() || placement.evicted.is_some() || self.awaits_restart(placement);
+        // The failed container may need one that is still starting, such as a database in crash recovery.
+        let is_starting = placement.services.iter().any(|service| service.state == ServiceState::Starting);
+        if is_changing || is_starting {
+            return false;
+        }
+        let spec = self.spec_of(placement);
+        let age_ms = now.since_ms(started_at);
+        if self.refusal().is_some() {
+            // A slow project would never finish a start if the values alternated sooner than its own limits allow.
+            let patience_ms = spec.update.healthy_within_ms.saturating_add(spec.restart_window_ms());
+            return placement.serves_since(spec).is_none() && age_ms >= patience_ms;
+        }
+        placement.services.len() == 1 || age_ms >= START_GRACE_MS
+    }
+}
+
+impl Placement {
+    fn are_containers_up(&self) -> bool {
+        self.services.iter().all(|service| match service.state {
+            ServiceState::Running | ServiceState::Healthy | ServiceState::Completed => true,
+            ServiceState::Waiting | ServiceState::Starting | ServiceState::Restarting => false,
+        })
+    }
+}
+
+impl Ledger {
+    pub(in crate::ledger) fn note_changed_containers(&mut self, entry: &Entry<'_>, name: &str) {
+        if let Some(rotation) = self.rotation_mut(name) {
+            rotation.containers_changed_at = Some(entry.now);
+        }
+    }
+
+    /// The reload of a project recreates the affected containers, so it is a start with the new values.
+    pub(super) fn note_recreated_containers(&mut self, entry: &Entry<'_>, reported: ReportedInstance<'_>) {
+        let Some(workload) = self.workloads.get(reported.workload) else { return };
+        if workload.spec.compose().is_none() || !self.has(Feature::LastGoodSecrets) {
+            return;
+        }
+        if let Some(placement) = self.placement_mut(reported) {
+            placement.secrets.in_variables = placement.secrets.in_files;
+        }
+        self.note_changed_containers(entry, reported.workload);
+    }
+
+    pub(in crate::ledger) fn note_failed_container(
+        &mut self,
+        entry: &Entry<'_>,
+        reported: ReportedInstance<'_>,
+        failed: &ServiceStatus,
+    ) {
+        let name = reported.workload;
+        let Some(reason) = &failed.last_failure else { return };
+        let Some(workload) = self.workloads.get(name).filter(|found| found.rotation.is_some()) else {
+            return;
+        };
+        let Some(placement) = workload.slots.get(&reported.index).and_then(|slot| slot.placement.as_ref())
+        else {
+            return;
+        };
+        if self.maintenance.covers(name) || !workload.may_blame_secrets(placement, entry.now) {
+            return;
+        }
+        let versions_before = workload.fallback_versions();
+        let Some(rotation) = self.rotation_mut(name) else { return };
+        rotation.container_failures = rotation.container_failures.saturating_add(1);
+        // A container's own count may be older than the values, and a restart of the engine fails each container once.
+        let restarts = rotation.container_failures.min(failed.restarts);
+        self.judge_failure(entry, reported, restarts, reason);
+        if self.workloads.get(name).and_then(Workload::fallback_versions) != versions_before
+            && let Some(placement) = self.placement_mut(reported)
+        {
+            placement.restart_ordered = true;
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Scripts of new secrets in Compose projects, whose containers restart inside one instance.
+
+use super::{
+    super::harness::Play,
+    projects::{placement, project, reload_order},
+    secrets::{KEY, last_good, newest, running_at, set},
+};
+use crate::ledger::{
+    FileSource, FileSpec, READY_CHECK, Report,
+    ServiceState::{self, Healthy, Restarting, Running, Starting},
+    ServiceStatus, WorkloadSpec,
+};
+
+fn with_password(content: &str) -> WorkloadSpec {
+    let mut spec = project(content, &[]);
+    spec.files.insert("/run/password".to_owned(), FileSpec::new(FileSource::Secret("db".into())));
+    spec
+}
+
+/// The project has started 10 s ago, with a value that it hasn't accepted yet.
+fn on_trial(level: u16) -> Play {
+    let mut play = running_at(level, with_password("one"));
+    set(&mut play, KEY, false);
+    let through = newest(&play);
+    play.report("db", 0, Report::SecretsLoaded { through });
+    play
+}
+
+/// Reports the state and the restarts of each container.
+fn report_containers(play: &mut Play, containers: &[(ServiceState, u32)]) {
+    let services = containers.iter().zip(["web", "sql"]).map(|(&(state, restarts), name)| ServiceStatus {
+        name: name.to_owned(),
+        number: 1,
+        state,
+        restarts,
+        last_failure: (restarts > 0).then(|| "service web exited".into()),
+    });
+    play.report("db", 0, Report::Services { services: services.collect() });
+}
+
+fn report_not_ready(play: &mut Play) {
+    let report = Report::Checked {
+        check: READY_CHECK.to_owned(),
+        passing: false,
+        output: "waits for service web".into(),
+        starting: true,
+        passed_ms_ago: None,
+    };
+    play.report("db", 0, report);
+}
+
+fn prefers_last_good(play: &Play) -> bool {
+    last_good(play, "db").is_some_and(|kept| kept.is_preferred)
+}
+
+#[test]
+fn the_restart_of_a_container_begins_the_probation_again() {
+    let mut play = on_trial(5);
+    play.run(30_000);
+    report_containers(&mut play, &[(Running, 1)]);
+    play.run(50_000);
+    assert_eq!(play.ledger.secrets.values["db"].earlier.len(), 1);
+    play.run(20_000);
+    assert!(play.ledger.secrets.values["db"].earlier.is_empty());
+    assert_eq!(play.count("placed db"), 1);
+}
+
+#[test]
+fn a_container_that_keeps_exiting_after_a_start_or_a_reload_gets_the_earlier_value() {
+    let mut reloaded = running_at(5, with_password("one"));
+    reloaded.run(120_000);
+    set(&mut reloaded, KEY, true);
+    let order = reload_order(&mut reloaded).unwrap();
+    let result = Ok(newest(&reloaded));
+    reloaded.report("db", 0, Report::Reloaded { order, result });
+
+    for mut play in [on_trial(5), reloaded] {
+        for restarts in [1, 2] {
+            play.run(15_000);
+            assert!(!prefers_last_good(&play));
+            report_containers(&mut play, &[(Running, restarts)]);
+        }
+        play.run(3_000);
+        assert!(prefers_last_good(&play));
+        assert_eq!(play.count("evicted db"), 1);
+    }
+}
+
+#[test]
+fn a_failed_start_falls_back_from_level_5_on() {
+    for (level, falls_back) in [(4, false), (5, true)] {
+        let mut play = on_trial(level);
+        report_not_ready(&mut play);
+        report_containers(&mut play, &[(Restarting, 1)]);
+        assert_eq!(prefers_last_good(&play), falls_back);
+        assert_eq!(placement(&play).restart_ordered, falls_back);
+    }
+}
+
+#[test]
+fn a_container_may_exit_while_it_waits_for_another() {
+    let mut play = on_trial(5);
+    report_not_ready(&mut play);
+    report_containers(&mut play, &[(Restarting, 3), (Running, 0)]);
+    assert!(!prefers_last_good(&play), "the project has just started");
+    play.run(200_000);
+    report_containers(&mut play, &[(Restarting, 4), (Starting, 0)]);
+    assert!(!prefers_last_good(&play), "the database may be recovering");
+    report_containers(&mut play, &[(Restarting, 5), (Healthy, 0)]);
+    assert!(prefers_last_good(&play));
+}
+
+#[test]
+fn a_project_gets_its_full_time_with_the_last_good_value() {
+    let spec = with_password("one");
+    let patience_ms = spec.update.healthy_within_ms + spec.restart_window_ms();
+    let mut play = running_at(5, spec);
+    set(&mut play, KEY, false);
+    play.report("db", 0, Report::SecretsRefused { reason: "no".into() });
+    report_not_ready(&mut play);
+    for restarts in [1, 2] {
+        report_containers(&mut play, &[(Restarting, restarts)]);
+    }
+    play.run(patience_ms);
+    assert_eq!(play.count("evicted db"), 0);
+    for restarts in [3, 4] {
+        report_containers(&mut play, &[(Restarting, restarts)]);
+    }
+    assert!(!prefers_last_good(&play));
+    assert!(placement(&play).restart_ordered);
+}
+
+#[test]
+fn a_new_value_reaches_a_project_that_is_not_ready_from_level_5_on() {
+    for (level, is_reloaded) in [(4, false), (5, true)] {
+        let mut play = on_trial(level);
+        report_not_ready(&mut play);
+        report_containers(&mut play, &[(Starting, 0)]);
+        set(&mut play, KEY, true);
+        assert_eq!(reload_order(&mut play).is_some(), is_reloaded);
+    }
+}
+
+#[test]
+fn an_update_that_needs_the_last_good_value_refuses_the_new_one() {
+    for is_refused in [false, true] {
+        let mut play = running_at(5, with_password("one"));
+        set(&mut play, KEY, false);
+        play.apply(vec![with_password("two")]);
+        let order = reload_order(&mut play).unwrap();
+        let through = if is_refused { last_good(&play, "db").unwrap().through } else { newest(&play) };
+        play.report("db", 0, Report::Reloaded { order, result: Ok(through) });
+        assert_eq!(prefers_last_good(&play), is_refused);
+    }
+}
