@@ -46,7 +46,7 @@ pub struct Project {
     /// The node on which the first `apply` has looked for the project's containers and data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied_on: Option<String>,
-    /// The `files` whose `uid`, `gid` and `mode` in the Compose file were ignored. Earlier releases applied these keys.
+    /// The `files` whose `uid`, `gid` and `mode` in the Compose file are ignored, as they were before the adoption.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub ignored_access: BTreeSet<String>,
 }
@@ -281,13 +281,6 @@ impl Project {
             Content::Directory | Content::Installed(_) | Content::Secret(_) => None,
         });
         inline.collect()
-    }
-
-    /// The owners and modes of the files, apart from those in `ignored_access`.
-    #[must_use]
-    pub fn applied_access(&self) -> BTreeMap<String, Access> {
-        let files = self.files.iter().filter(|(path, _)| !self.ignored_access.contains(*path));
-        files.map(|(path, file)| (path.clone(), file.access())).collect()
     }
 
     /// The paths in the data that the services mount, apart from the volumes of their images.

@@ -3,7 +3,7 @@
 use super::{Translator, items, text};
 use crate::{
     checksum,
-    project::{Access, Content, File, Mount, MountKind, Service},
+    project::{Content, File, Mount, MountKind, Service},
 };
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use cluster_core::{
@@ -105,29 +105,23 @@ impl Translator<'_> {
         }
     }
 
-    /// Compose mounts a `file` as it is, and ignores `uid`, `gid` and `mode`. Values that an earlier release has applied to
-    /// such a file remain valid, because the service may depend on them.
+    /// Compose mounts a `file` as it is, and ignores `uid`, `gid` and `mode`. An adopted service may depend on that.
     fn apply_access(&mut self, section: &str, reference: &Value, path: &str, file: &mut File) {
         if ["uid", "gid", "mode"].iter().all(|key| reference[*key].is_null()) {
             return;
         }
-        let requested = Access {
-            mode: mode(&reference["mode"]).unwrap_or(file.mode) & PERMISSIONS,
-            user: text(&reference["uid"]).parse().unwrap_or(file.user),
-            group: text(&reference["gid"]).parse().unwrap_or(file.group),
-        };
         let key = text(&reference["source"]);
         let is_from_file = self.config.resolved[section][key]["file"].is_string();
-        if is_from_file && self.options.applied_access.get(path) != Some(&requested) {
+        if is_from_file && (self.options.is_adoption || self.options.ignored_access.contains(path)) {
             self.warn(format!(
                 "{section}.{key}: `uid`, `gid` and `mode` are ignored, as in Compose; use chown and chmod on its file"
             ));
             self.result.project.ignored_access.insert(path.to_owned());
             return;
         }
-        file.mode = requested.mode;
-        file.user = requested.user;
-        file.group = requested.group;
+        file.mode = mode(&reference["mode"]).unwrap_or(file.mode) & PERMISSIONS;
+        file.user = text(&reference["uid"]).parse().unwrap_or(file.user);
+        file.group = text(&reference["gid"]).parse().unwrap_or(file.group);
     }
 
     fn secret_or_config(&mut self, section: &str, key: &str, path: &str) -> Option<File> {

@@ -12,7 +12,7 @@ mod tests;
 use crate::{
     config::Config,
     mask::{self, Mask},
-    project::{Access, Condition, Definition, Project, Source, VERSION},
+    project::{Condition, Definition, Project, Source, VERSION},
 };
 use cluster_core::{
     ledger::{FileSource, PortProtocol},
@@ -34,8 +34,10 @@ pub struct Options {
     pub named_profiles: Vec<String>,
     /// `Project::sources` of the present version. A source keeps its data, however the file spells it.
     pub sources: BTreeMap<String, Source>,
-    /// `Project::applied_access` of the present version.
-    pub applied_access: BTreeMap<String, Access>,
+    /// Compose itself has run the project so far.
+    pub is_adoption: bool,
+    /// `Project::ignored_access` of the present version.
+    pub ignored_access: BTreeSet<String>,
 }
 
 #[derive(Debug, Default)]

@@ -162,7 +162,7 @@ fn passwords_are_only_in_the_project() {
     fs::write(place.path().join("token"), "other").unwrap();
     let service = json!({
         "volumes": [read_only("./app.ini", "/app.ini"), bind("/mnt/sesame", "/m")],
-        "secrets": [{ "source": "token" }, { "source": "shared", "uid": "33", "mode": "0400" }],
+        "secrets": [{ "source": "token", "uid": "33", "mode": "0400" }, { "source": "shared" }],
     });
     let secrets = json!({ "token": { "file": place.path().join("token") }, "shared": { "external": true } });
     let mut config = config(place.path(), json!({ "services": { "web": service }, "secrets": secrets }));
@@ -178,11 +178,7 @@ fn passwords_are_only_in_the_project() {
     );
     assert!(!result.notes.concat().contains("sesame"), "{:?}", result.notes);
     let token = &result.project.files["secrets/web/token"];
-    assert!(matches!(token.content, Content::Inline(_)));
-    assert_eq!(
-        result.project.files["secrets/web/shared"].access(),
-        Access { mode: 0o400, user: 33, group: 0 }
-    );
+    assert!(matches!(token.content, Content::Inline(_)) && (token.user, token.mode) == (33, 0o400));
     assert!(result.project.services["web"].mounts.contains_key("/run/secrets/token"));
 }
 
@@ -225,26 +221,17 @@ fn dynamic_addresses_keep_clear_of_fixed_ones() {
 }
 
 #[test]
-fn a_secret_has_the_mode_of_its_file_unless_an_earlier_release_has_applied_another() {
+fn an_adopted_secret_keeps_the_mode_of_its_file() {
     let place = tempfile::tempdir().unwrap();
     let (source, path) = (place.path().join("token"), "secrets/web/token");
     fs::write(&source, "sesame").unwrap();
+    fs::set_permissions(&source, fs::Permissions::from_mode(0o644)).unwrap();
     let services = json!({ "web": { "secrets": [{ "source": "token", "mode": "0400" }] } });
     let config =
         config(place.path(), json!({ "services": services, "secrets": { "token": { "file": source } } }));
-    let apply = |mode: u32, earlier: &Project| {
-        fs::set_permissions(&source, fs::Permissions::from_mode(mode)).unwrap();
-        translate(&config, &Options { applied_access: earlier.applied_access(), ..Options::default() })
-            .project
-    };
-    let adopted = apply(0o644, &Project::default());
+    assert_eq!(translate(&config, &Options::default()).project.files[path].mode, 0o400);
+    let adopted = translate(&config, &Options { is_adoption: true, ..Options::default() }).project;
     assert_eq!(adopted.files[path].mode, 0o644);
-    assert_eq!(apply(0o644, &adopted), adopted);
-    let private = apply(0o400, &adopted);
-    assert_eq!(apply(0o644, &private), adopted);
-
-    let mut released = adopted;
-    released.ignored_access.clear();
-    released.files.get_mut(path).unwrap().mode = 0o400;
-    assert_eq!(apply(0o644, &released), released);
+    let again = Options { ignored_access: adopted.ignored_access.clone(), ..Options::default() };
+    assert_eq!(translate(&config, &again).project, adopted);
 }

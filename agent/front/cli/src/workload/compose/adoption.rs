@@ -21,7 +21,7 @@ pub struct Site {
     /// Empty once the project is a workload.
     file: String,
     /// Whether Compose itself has created containers of the project there.
-    has_containers: bool,
+    pub has_containers: bool,
 }
 
 impl Site {

@@ -175,7 +175,11 @@ impl Draft {
             data_path: self.spec.data_directory().unwrap_or_default().to_owned(),
             named_profiles: self.named_profiles.clone(),
             sources: earlier.as_ref().map(|earlier| earlier.sources.clone()).unwrap_or_default(),
-            applied_access: earlier.as_ref().map(Project::applied_access).unwrap_or_default(),
+            is_adoption: earlier.is_none() && site.has_containers,
+            ignored_access: earlier
+                .as_ref()
+                .map(|earlier| earlier.ignored_access.clone())
+                .unwrap_or_default(),
         };
         let mut translation = translate(&config, &options);
         self.check_identity(&mut translation, earlier.as_ref(), &site);
