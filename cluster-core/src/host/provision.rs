@@ -42,7 +42,7 @@ impl Provision {
     pub fn of(ledger: &Ledger, workload: &Workload) -> Self {
         let volume = Volume::of_service(ledger, &workload.spec.name).map(|volume| VolumeFiles {
             generation: volume.copies.generation(),
-            were_installed: workload.update.is_none() && workload.good_version != 0,
+            were_installed: workload.update.is_none(),
         });
         Self { last_good: LastGood::of(ledger, workload), file_access: workload.file_access.clone(), volume }
     }

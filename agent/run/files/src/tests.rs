@@ -299,3 +299,12 @@ fn the_next_host_of_a_volume_keeps_an_edit() {
     let copy = |name| fs::read_to_string(second.store().edited_copy(volume.at(name).to_str().unwrap())).ok();
     assert_eq!(names.map(copy), [Some("edit".to_owned()), None]);
 }
+
+#[test]
+fn a_file_is_not_deleted_after_its_volume_has_returned() {
+    let (volume, host) = (Host::new(), Host::new());
+    host.install_in(&volume, FIRST_USE, ["new"]);
+    host.install_in(&volume, moved(3), ["new"]);
+    host.install_in(&volume, moved(3), []);
+    assert!(volume.at("new").exists());
+}

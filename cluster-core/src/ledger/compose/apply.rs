@@ -33,20 +33,14 @@ impl Ledger {
         {
             readiness.output = why.clipped(CHECK_OUTPUT_BYTES);
         }
-        let has_changed = placement.services != services;
-        placement.services = services;
+        let before = core::mem::replace(&mut placement.services, services);
         let node = self.node_name(reported.node);
         for failure in restarted.iter().filter_map(|service| service.last_failure.as_ref()) {
             let summary = compose::SERVICE_RESTARTED.with(&[&reported.workload, &node, failure]);
             let fields = [("node", node.clone()), ("index", reported.index.to_string())];
             self.event(entry, EventType::InstanceExited, reported.workload, summary, &fields);
         }
-        if has_changed {
-            self.note_changed_containers(entry, reported.workload);
-        }
-        if let Some(failed) = restarted.iter().max_by_key(|service| service.restarts) {
-            self.note_failed_container(entry, reported, failed);
-        }
+        self.note_containers_in_rotation(entry, reported, &before, &restarted);
     }
 
     /// Whether another instance on the node has a port that a project would get by an update in place.

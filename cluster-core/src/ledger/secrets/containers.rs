@@ -1,8 +1,10 @@
 //! Lets the rotation of secrets see the containers of a Compose project.
 //!
-//! Containers restart inside one instance, which stays ready and keeps its values. So the failure of a container is judged
-//! like the exit of an instance, and the project is restarted if that changes the values for its next start.
+//! Containers restart inside one instance, which stays ready and keeps its values. So the failure of a container that
+//! mounts a changed secret is judged like the exit of an instance. The project is restarted if that changes the values for
+//! its next start.
 
+use super::state::Retrial;
 use crate::{
     ledger::{
         Feature, Ledger, Placement, ServiceState, ServiceStatus, Workload, apply::Entry,
@@ -16,16 +18,17 @@ use std::collections::BTreeMap;
 const START_GRACE_MS: u64 = 30_000;
 
 impl Workload {
-    /// Since when the instance serves, with all its containers up. Only this time shows that new values work.
+    /// Since when the instance serves, with all containers up that mount a changed secret.
+    /// Only this time shows that new values work.
     #[must_use]
     pub fn steady_since(&self, placement: &Placement) -> Option<WallTime> {
         let since = placement.serves_since(self.spec_of(placement))?;
         let Some(changed_at) = self.rotation.as_ref().and_then(|rotation| rotation.containers_changed_at)
         else {
-            return placement.are_containers_up().then_some(since);
+            return self.are_affected_containers_up(placement).then_some(since);
         };
         let awaits_fallback = placement.restart_ordered && self.refusal().is_some();
-        (placement.are_containers_up() && !awaits_fallback).then_some(since.max(changed_at))
+        (self.are_affected_containers_up(placement) && !awaits_fallback).then_some(since.max(changed_at))
     }
 
     /// The earlier versions that the next start uses. `None` if it tries the newest values.
@@ -47,26 +50,69 @@ impl Workload {
         }
         let spec = self.spec_of(placement);
         let age_ms = now.since_ms(started_at);
-        if self.refusal().is_some() {
+        // The project has served with the new values, so the earlier ones may be revoked by now.
+        let tests_earlier_values = self.fallback_versions().is_some()
+            && self.rotation.as_ref().is_some_and(|rotation| rotation.retrial == Some(Retrial::Pending));
+        if self.refusal().is_some() && !tests_earlier_values {
             // A slow project would never finish a start if the values alternated sooner than its own limits allow.
             let patience_ms = spec.update.healthy_within_ms.saturating_add(spec.restart_window_ms());
             return placement.serves_since(spec).is_none() && age_ms >= patience_ms;
         }
         placement.services.len() == 1 || age_ms >= START_GRACE_MS
     }
-}
 
-impl Placement {
-    fn are_containers_up(&self) -> bool {
-        self.services.iter().all(|service| match service.state {
+    fn are_affected_containers_up(&self, placement: &Placement) -> bool {
+        self.affected_containers(&placement.services).all(|service| match service.state {
             ServiceState::Running | ServiceState::Healthy | ServiceState::Completed => true,
             ServiceState::Waiting | ServiceState::Starting | ServiceState::Restarting => false,
         })
     }
+
+    /// Those of the containers that mount a secret whose new value isn't proven yet.
+    fn affected_containers<'w>(
+        &'w self,
+        containers: &'w [ServiceStatus],
+    ) -> impl Iterator<Item = &'w ServiceStatus> {
+        containers.iter().filter(|container| self.mounts_changed_secret(&container.name))
+    }
+
+    /// A project installs the secrets of each service in a directory with the service's name.
+    fn mounts_changed_secret(&self, service: &str) -> bool {
+        let Some(rotation) = &self.rotation else { return false };
+        let files = self.spec.files.iter().filter(|(path, _)| path.rsplit('/').nth(1) == Some(service));
+        files
+            .flat_map(|(_, file)| file.secret_names())
+            .any(|name| rotation.last_good.contains_key(name) || rotation.on_probation.contains_key(name))
+    }
 }
 
 impl Ledger {
-    pub(in crate::ledger) fn note_changed_containers(&mut self, entry: &Entry<'_>, name: &str) {
+    /// Comes after a report has replaced the states `before`.
+    pub(in crate::ledger) fn note_containers_in_rotation(
+        &mut self,
+        entry: &Entry<'_>,
+        reported: ReportedInstance<'_>,
+        before: &[ServiceStatus],
+        restarted: &[ServiceStatus],
+    ) {
+        let Some(workload) = self.workloads.get(reported.workload) else { return };
+        let placement = workload.slots.get(&reported.index).and_then(|slot| slot.placement.as_ref());
+        let Some(placement) = placement else { return };
+        let has_changed =
+            workload.affected_containers(before).ne(workload.affected_containers(&placement.services));
+        let failed =
+            workload.affected_containers(restarted).max_by_key(|container| container.restarts).cloned();
+        let may_blame_secrets =
+            !self.maintenance.covers(reported.workload) && workload.may_blame_secrets(placement, entry.now);
+        if has_changed {
+            self.note_changed_containers(entry, reported.workload);
+        }
+        if let Some(failed) = failed.filter(|_| may_blame_secrets) {
+            self.note_failed_container(entry, reported, &failed);
+        }
+    }
+
+    fn note_changed_containers(&mut self, entry: &Entry<'_>, name: &str) {
         if let Some(rotation) = self.rotation_mut(name) {
             rotation.containers_changed_at = Some(entry.now);
         }
@@ -84,7 +130,7 @@ impl Ledger {
         self.note_changed_containers(entry, reported.workload);
     }
 
-    pub(in crate::ledger) fn note_failed_container(
+    fn note_failed_container(
         &mut self,
         entry: &Entry<'_>,
         reported: ReportedInstance<'_>,
@@ -92,17 +138,7 @@ impl Ledger {
     ) {
         let name = reported.workload;
         let Some(reason) = &failed.last_failure else { return };
-        let Some(workload) = self.workloads.get(name).filter(|found| found.rotation.is_some()) else {
-            return;
-        };
-        let Some(placement) = workload.slots.get(&reported.index).and_then(|slot| slot.placement.as_ref())
-        else {
-            return;
-        };
-        if self.maintenance.covers(name) || !workload.may_blame_secrets(placement, entry.now) {
-            return;
-        }
-        let versions_before = workload.fallback_versions();
+        let versions_before = self.workloads.get(name).and_then(Workload::fallback_versions);
         let Some(rotation) = self.rotation_mut(name) else { return };
         rotation.container_failures = rotation.container_failures.saturating_add(1);
         // A container's own count may be older than the values, and a restart of the engine fails each container once.

@@ -13,7 +13,7 @@ use crate::ledger::{
 
 fn with_password(content: &str) -> WorkloadSpec {
     let mut spec = project(content, &[]);
-    spec.files.insert("/run/password".to_owned(), FileSpec::new(FileSource::Secret("db".into())));
+    spec.files.insert("/run/secrets/web/password".to_owned(), FileSpec::new(FileSource::Secret("db".into())));
     spec
 }
 
@@ -84,6 +84,34 @@ fn a_container_that_keeps_exiting_after_a_start_or_a_reload_gets_the_earlier_val
         assert!(prefers_last_good(&play));
         assert_eq!(play.count("evicted db"), 1);
     }
+}
+
+#[test]
+fn a_container_without_the_secret_says_nothing_about_its_value() {
+    let mut play = on_trial(5);
+    for restarts in 1..=6 {
+        report_containers(&mut play, &[(Running, 0), (Restarting, restarts)]);
+        play.run(15_000);
+    }
+    assert_eq!(play.count("evicted db"), 0);
+    assert!(play.ledger.secrets.values["db"].earlier.is_empty());
+}
+
+#[test]
+fn an_accepted_value_returns_at_once_if_the_earlier_one_fails_too() {
+    let mut play = on_trial(5);
+    play.run(15_000);
+    for restarts in [1, 2] {
+        report_containers(&mut play, &[(Restarting, restarts)]);
+    }
+    let through = last_good(&play, "db").unwrap().through;
+    play.run(4_000);
+    assert!(prefers_last_good(&play));
+    play.report("db", 0, Report::SecretsLoaded { through });
+    for restarts in [1, 2] {
+        report_containers(&mut play, &[(Restarting, restarts)]);
+    }
+    assert!(!prefers_last_good(&play));
 }
 
 #[test]
