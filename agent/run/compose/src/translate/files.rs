@@ -114,7 +114,7 @@ impl Translator<'_> {
         let is_from_file = self.config.resolved[section][key]["file"].is_string();
         if is_from_file && (self.options.is_adoption || self.options.ignored_access.contains(path)) {
             self.warn(format!(
-                "{section}.{key}: `uid`, `gid` and `mode` are ignored, as in Compose; use chown and chmod on its file"
+                "{section}.{key}: `uid`, `gid` and `mode` are ignored, as in Compose; remove them, and use chown and chmod"
             ));
             self.result.project.ignored_access.insert(path.to_owned());
             return;
