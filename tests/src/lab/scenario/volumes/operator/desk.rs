@@ -28,9 +28,9 @@ pub struct Desk<'l> {
     pub seat: usize,
     /// The number in the name of the directory that a Compose project mounts.
     pub source: u32,
-    lost: Option<usize>,
-    /// The host whose directory has the newest rows, after the service has run there by hand.
-    pub used_by_hand: Option<usize>,
+    pub lost: Option<usize>,
+    /// The host whose directory has the newest rows, while Holdfast can't know that and may ask the operator.
+    pub newest_directory: Option<usize>,
     health: HealthWatch,
     script: String,
 }
@@ -46,7 +46,7 @@ impl<'l> Desk<'l> {
             seat: 0,
             source: 1,
             lost: None,
-            used_by_hand: None,
+            newest_directory: None,
             health: HealthWatch::default(),
             script: String::new(),
         }
@@ -168,12 +168,12 @@ impl<'l> Desk<'l> {
         )
     }
 
-    /// The command with which a message says to continue with the directory that was used by hand.
+    /// The command with which a message says to continue with the newest directory.
     fn advice(&self, copies: &Copies) -> Option<String> {
         let wanted = format!(
             "holdfast data choose {} {} {}",
             self.name,
-            self.lab.hosts[self.used_by_hand?].name,
+            self.lab.hosts[self.newest_directory?].name,
             self.lab.disk().display()
         );
         copies
@@ -190,7 +190,7 @@ impl<'l> Desk<'l> {
         while let Some(command) = wait_until("the volume to settle", HEALS, || self.advice_or_settled())? {
             self.run(&command.split(' ').skip(1).collect::<Vec<_>>())?;
         }
-        self.used_by_hand = None;
+        self.newest_directory = None;
         self.await_rows()
     }
 

@@ -111,7 +111,7 @@ fn run_by_hand(desk: &mut Desk<'_>) -> Result<(), LabError> {
         fs::write(&confirmed, rows)
     });
     written.map_err(LabError::io("write rows"))?;
-    desk.used_by_hand = Some(host);
+    desk.newest_directory = Some(host);
     apply(desk, true)
 }
 
@@ -141,7 +141,12 @@ fn restore_ledger(desk: &mut Desk<'_>) -> Result<(), LabError> {
     let is_outdated = sometimes();
     if is_outdated {
         toggle_copies(desk)?;
+        let was_interrupted = desk.lost.is_some();
         desk.await_service()?;
+        // The lost host may have finished a plain directory of its own, which no record explains after the restore.
+        if was_interrupted && !desk.has_volume()? {
+            desk.newest_directory = Some(desk.service_host()?);
+        }
     }
     desk.note("# all hosts lose power, and start with nothing but their images and directories");
     (0..HOSTS).try_for_each(|host| desk.lab.power_off(host))?;
