@@ -68,12 +68,16 @@ impl Workload {
         })
     }
 
-    /// Those of the containers that mount a secret whose new value isn't proven yet.
+    /// Those of the containers that mount a secret whose new value isn't proven yet. If each of them has completed, it
+    /// may have written the value into the configuration of any other container, so all are affected.
     fn affected_containers<'w>(
         &'w self,
         containers: &'w [ServiceStatus],
     ) -> impl Iterator<Item = &'w ServiceStatus> {
-        containers.iter().filter(|container| self.mounts_changed_secret(&container.name))
+        let mut users =
+            containers.iter().filter(|container| self.mounts_changed_secret(&container.name)).peekable();
+        let is_passed_on = users.peek().is_some() && users.all(|user| user.state == ServiceState::Completed);
+        containers.iter().filter(move |container| is_passed_on || self.mounts_changed_secret(&container.name))
     }
 
     /// A project installs the secrets of each service in a directory with the service's name.
@@ -100,8 +104,11 @@ impl Ledger {
         let Some(placement) = placement else { return };
         let has_changed =
             workload.affected_containers(before).ne(workload.affected_containers(&placement.services));
-        let failed =
-            workload.affected_containers(restarted).max_by_key(|container| container.restarts).cloned();
+        let failed = workload
+            .affected_containers(&placement.services)
+            .filter(|container| restarted.contains(container))
+            .max_by_key(|container| container.restarts)
+            .cloned();
         let may_blame_secrets =
             !self.maintenance.covers(reported.workload) && workload.may_blame_secrets(placement, entry.now);
         if has_changed {

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::ledger::{
     FileSource, FileSpec, READY_CHECK, Report,
-    ServiceState::{self, Healthy, Restarting, Running, Starting},
+    ServiceState::{self, Completed, Healthy, Restarting, Running, Starting},
     ServiceStatus, WorkloadSpec,
 };
 
@@ -95,6 +95,16 @@ fn a_container_without_the_secret_says_nothing_about_its_value() {
     }
     assert_eq!(play.count("evicted db"), 0);
     assert!(play.ledger.secrets.values["db"].earlier.is_empty());
+}
+
+#[test]
+fn a_value_that_only_an_init_container_mounts_is_judged_by_the_others() {
+    let mut play = on_trial(5);
+    for restarts in [1, 2] {
+        play.run(25_000);
+        report_containers(&mut play, &[(Completed, 0), (Running, restarts)]);
+    }
+    assert!(prefers_last_good(&play));
 }
 
 #[test]
