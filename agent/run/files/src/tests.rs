@@ -302,9 +302,11 @@ fn the_next_host_of_a_volume_keeps_an_edit() {
 
 #[test]
 fn a_file_is_not_deleted_after_its_volume_has_returned() {
-    let (volume, host) = (Host::new(), Host::new());
-    host.install_in(&volume, FIRST_USE, ["new"]);
-    host.install_in(&volume, moved(3), ["new"]);
-    host.install_in(&volume, moved(3), []);
-    assert!(volume.at("new").exists());
+    for were_installed in [true, false] {
+        let (volume, host) = (Host::new(), Host::new());
+        host.install_in(&volume, FIRST_USE, ["new"]);
+        host.install_in(&volume, VolumeFiles { were_installed, ..moved(3) }, ["new"]);
+        host.install_in(&volume, moved(3), []);
+        assert!(volume.at("new").exists());
+    }
 }

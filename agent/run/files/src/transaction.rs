@@ -161,7 +161,8 @@ impl Change {
         let comes_from_other_host = wanted.volume.is_some_and(|volume| volume.were_installed)
             && self.before.as_ref().is_none_or(|known| known.generation != generation);
         // Another host may have replaced a file of the service meanwhile, so the path must not be deleted later.
-        let is_outdated = |known: &Record| comes_from_other_host && known.original == Original::Absent;
+        let is_outdated =
+            |known: &Record| known.generation != generation && known.original == Original::Absent;
         let mut record = if let Some(known) = self.before.clone().filter(|known| !is_outdated(known)) {
             known
         } else {
