@@ -57,7 +57,7 @@ pub(crate) enum Original {
     Link(PathBuf),
     /// Its content is in `ORIGINALS`.
     File(Attributes),
-    /// No copy was made, because the file had the secret already, or another host had installed it in a volume.
+    /// No copy was made, because the file had the secret already, or had arrived with a volume as installed.
     #[serde(rename = "same_secret")]
     NotKept(Attributes),
 }

@@ -310,3 +310,18 @@ fn a_file_is_not_deleted_after_its_volume_has_returned() {
         assert!(volume.at("new").exists());
     }
 }
+
+#[test]
+fn an_outdated_original_does_not_return_to_a_volume() {
+    for were_installed in [true, false] {
+        let (volume, first, second) = (Host::new(), Host::new(), Host::new());
+        first.install_in(&volume, FIRST_USE, ["old"]);
+        fs::write(volume.at("old"), "newest").unwrap();
+        second.install_in(&volume, VolumeFiles { were_installed: false, ..moved(2) }, ["old"]);
+        first.install_in(&volume, VolumeFiles { were_installed, ..moved(3) }, ["old"]);
+        first.install_in(&volume, moved(3), []);
+        assert_eq!(fs::read_to_string(volume.at("old")).unwrap(), "wanted");
+        let original = second.store().path_in(store::ORIGINALS, volume.at("old").to_str().unwrap());
+        assert_eq!(fs::read_to_string(original).unwrap(), "newest");
+    }
+}

@@ -160,13 +160,14 @@ impl Change {
         let generation = wanted.volume.map(|volume| volume.generation);
         let comes_from_other_host = wanted.volume.is_some_and(|volume| volume.were_installed)
             && self.before.as_ref().is_none_or(|known| known.generation != generation);
-        // Another host may have replaced a file of the service meanwhile, so the path must not be deleted later.
-        let is_outdated =
-            |known: &Record| known.generation != generation && known.original == Original::Absent;
-        let mut record = if let Some(known) = self.before.clone().filter(|known| !is_outdated(known)) {
+        // While another host had the volume, the service may have written a file that is newer than this host's original.
+        let mut record = if let Some(known) =
+            self.before.clone().filter(|known| known.generation == generation)
+        {
             known
         } else {
-            let needs_no_copy = comes_from_other_host || (has_content && wanted.is_secret());
+            let is_installed = self.before.as_ref().is_some_and(|known| known.has_installed(&present));
+            let needs_no_copy = comes_from_other_host || is_installed || (has_content && wanted.is_secret());
             let original = self.keep_original(store, &present, needs_no_copy)?;
             Record { generation, ..Record::new(&wanted.path, original) }
         };
