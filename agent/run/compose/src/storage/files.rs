@@ -97,6 +97,7 @@ impl Storage {
                 }
             }
         }
+        self.record.read_only.retain(|place, _| is_mounted(&self.root.join(place)));
         Ok(())
     }
 }

@@ -60,6 +60,9 @@ struct Record {
     /// A checksum of the imports and the choice of the last version whose services were up.
     #[serde(skip_serializing_if = "Option::is_none")]
     carried_out: Option<String>,
+    /// The read-only mounts that were written to the data, by their places in it. Release 0.3 has recorded none.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    read_only: BTreeMap<PathBuf, edits::Tree>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -170,7 +173,7 @@ impl Storage {
                 match placed.mount.kind {
                     MountKind::ReadOnlyFiles => {
                         files::write_tree(&plan.version, path, &placed.source)?;
-                        continue;
+                        self.record_tree(&plan.version, path, &placed.source);
                     }
                     MountKind::WritableFile => self.provide_writable_file(&plan.version, path)?,
                     MountKind::Data | MountKind::Volume => {

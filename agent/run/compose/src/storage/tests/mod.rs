@@ -215,6 +215,7 @@ fn a_record_of_format_1_is_read_whole_and_a_damaged_one_is_no_new_one() {
     for stored in [
         include_str!("../../../fixtures/record-1.json"),
         include_str!("../../../fixtures/record-1-with-last-use.json"),
+        include_str!("../../../fixtures/record-1-with-read-only.json"),
     ] {
         host.write("data/holdfast.json", stored);
         assert_eq!(serde_json::to_value(&host.open().record).unwrap(), stored.parse::<Value>().unwrap());
@@ -316,4 +317,24 @@ fn an_added_file_is_an_edit_but_one_that_a_power_failure_has_emptied_is_not() {
     fs::write(mounted.join("added"), "hotfix").unwrap();
     assert_eq!(host.open().save_edits(&plan).unwrap().len(), 1);
     assert_eq!(host.read("data/edited/project/conf/added.kept-1"), "hotfix");
+}
+
+#[test]
+fn edits_of_a_stopped_project_are_saved_when_another_version_starts() {
+    let host = Host::new();
+    host.write("shop/conf/edited", "applied");
+    host.write("shop/conf/updated", "applied");
+    let earlier = host.plan(&read_only("./conf", "/conf"));
+    host.start(&earlier).unwrap();
+    let mounted = &earlier.services["web"].mounts["/conf"].source;
+    fs::write(mounted.join("edited"), "hotfix").unwrap();
+    std::os::unix::fs::symlink("../available/site", mounted.join("link")).unwrap();
+
+    host.write("shop/conf/updated", "applied later");
+    let mut storage = host.open();
+    assert_eq!(storage.save_edits(&host.plan(&read_only("./conf", "/conf"))).unwrap().len(), 2);
+    storage.remove_other_files(None, &host.path("data.memory")).unwrap();
+    assert_eq!(host.read("data/edited/project/conf/edited.kept-1"), "hotfix");
+    assert_eq!(host.read("data/edited/project/conf/link.kept-1"), "../available/site");
+    assert!(storage.record.read_only.is_empty());
 }
