@@ -10,6 +10,7 @@ use crate::{
         Feature, Ledger, Placement, ServiceState, ServiceStatus, Workload, apply::Entry,
         instances::apply::ReportedInstance,
     },
+    limits::SECRET_PROBATION_MS,
     time::WallTime,
 };
 use std::collections::BTreeMap;
@@ -18,17 +19,18 @@ use std::collections::BTreeMap;
 const START_GRACE_MS: u64 = 30_000;
 
 impl Workload {
-    /// Since when the instance serves, with all containers up that mount a changed secret.
+    /// Since when the instance serves, with all containers up that may have a changed secret.
     /// Only this time shows that new values work.
     #[must_use]
     pub fn steady_since(&self, placement: &Placement) -> Option<WallTime> {
         let since = placement.serves_since(self.spec_of(placement))?;
         let Some(changed_at) = self.rotation.as_ref().and_then(|rotation| rotation.containers_changed_at)
         else {
-            return self.are_affected_containers_up(placement).then_some(since);
+            return self.are_affected_containers_up(&placement.services).then_some(since);
         };
         let awaits_fallback = placement.restart_ordered && self.refusal().is_some();
-        (self.are_affected_containers_up(placement) && !awaits_fallback).then_some(since.max(changed_at))
+        (self.are_affected_containers_up(&placement.services) && !awaits_fallback)
+            .then_some(since.max(changed_at))
     }
 
     /// The earlier versions that the next start uses. `None` if it tries the newest values.
@@ -61,32 +63,59 @@ impl Workload {
         placement.services.len() == 1 || age_ms >= START_GRACE_MS
     }
 
-    fn are_affected_containers_up(&self, placement: &Placement) -> bool {
-        self.affected_containers(&placement.services).all(|service| match service.state {
+    fn are_affected_containers_up(&self, containers: &[ServiceStatus]) -> bool {
+        self.affected_containers(containers).all(|service| match service.state {
             ServiceState::Running | ServiceState::Healthy | ServiceState::Completed => true,
             ServiceState::Waiting | ServiceState::Starting | ServiceState::Restarting => false,
         })
     }
 
-    /// Those of the containers that mount a secret whose new value isn't proven yet. If each of them has completed, it
-    /// may have written the value into the configuration of any other container, so all are affected.
+    /// Whether the affected containers have been in these states, and up, for as long as a probation takes.
+    fn have_containers_settled(&self, containers: &[ServiceStatus], now: WallTime) -> bool {
+        let changed_at = self.rotation.as_ref().and_then(|rotation| rotation.containers_changed_at);
+        changed_at.is_some_and(|at| now.since_ms(at) >= SECRET_PROBATION_MS)
+            && self.are_affected_containers_up(containers)
+    }
+
+    /// The containers that may have a value which isn't proven yet. The earlier value is kept until they are all up.
     fn affected_containers<'w>(
         &'w self,
         containers: &'w [ServiceStatus],
     ) -> impl Iterator<Item = &'w ServiceStatus> {
-        let mut users =
-            containers.iter().filter(|container| self.mounts_changed_secret(&container.name)).peekable();
-        let is_passed_on = users.peek().is_some() && users.all(|user| user.state == ServiceState::Completed);
-        containers.iter().filter(move |container| is_passed_on || self.mounts_changed_secret(&container.name))
+        let is_passed_on = self.changed_secrets().any(|secret| self.may_have_passed_on(containers, secret));
+        containers.iter().filter(move |container| {
+            is_passed_on || self.changed_secrets().any(|secret| self.mounts(container, secret))
+        })
+    }
+
+    /// Whether the failure of this container counts against the new values. A fallback restarts the whole project, so a
+    /// container without the secret counts only if no running container could show whether the value works.
+    fn counts_against_secrets(&self, container: &ServiceStatus, containers: &[ServiceStatus]) -> bool {
+        self.changed_secrets().any(|secret| {
+            let has_running_user =
+                containers.iter().any(|one| one.state != ServiceState::Completed && self.mounts(one, secret));
+            self.mounts(container, secret)
+                || (self.may_have_passed_on(containers, secret) && !has_running_user)
+        })
+    }
+
+    /// Whether a container that has completed may have written the value where others read it at their start.
+    pub(super) fn may_have_passed_on(&self, containers: &[ServiceStatus], secret: &str) -> bool {
+        containers.iter().any(|one| one.state == ServiceState::Completed && self.mounts(one, secret))
+    }
+
+    /// The secrets whose new values aren't proven yet.
+    fn changed_secrets(&self) -> impl Iterator<Item = &String> {
+        self.rotation
+            .iter()
+            .flat_map(|rotation| rotation.last_good.keys().chain(rotation.on_probation.keys()))
     }
 
     /// A project installs the secrets of each service in a directory with the service's name.
-    fn mounts_changed_secret(&self, service: &str) -> bool {
-        let Some(rotation) = &self.rotation else { return false };
-        let files = self.spec.files.iter().filter(|(path, _)| path.rsplit('/').nth(1) == Some(service));
-        files
-            .flat_map(|(_, file)| file.secret_names())
-            .any(|name| rotation.last_good.contains_key(name) || rotation.on_probation.contains_key(name))
+    fn mounts(&self, container: &ServiceStatus, secret: &str) -> bool {
+        let service = container.name.as_str();
+        let mut files = self.spec.files.iter().filter(|(path, _)| path.rsplit('/').nth(1) == Some(service));
+        files.any(|(_, file)| file.secret_names().contains(&secret))
     }
 }
 
@@ -104,13 +133,18 @@ impl Ledger {
         let Some(placement) = placement else { return };
         let has_changed =
             workload.affected_containers(before).ne(workload.affected_containers(&placement.services));
-        let failed = workload
-            .affected_containers(&placement.services)
-            .filter(|container| restarted.contains(container))
+        let had_settled = workload.have_containers_settled(before, entry.now);
+        let failed = restarted
+            .iter()
+            .filter(|container| workload.counts_against_secrets(container, &placement.services))
             .max_by_key(|container| container.restarts)
             .cloned();
         let may_blame_secrets =
             !self.maintenance.covers(reported.workload) && workload.may_blame_secrets(placement, entry.now);
+        // A value that was passed on may stay on probation for weeks, in which single failures must not add up.
+        if had_settled && let Some(rotation) = self.rotation_mut(reported.workload) {
+            rotation.container_failures = 0;
+        }
         if has_changed {
             self.note_changed_containers(entry, reported.workload);
         }
@@ -125,16 +159,12 @@ impl Ledger {
         }
     }
 
-    /// The reload of a project recreates the affected containers, so it is a start with the new values.
+    /// The reload of a project recreates the affected containers, so their probation begins again.
     pub(super) fn note_recreated_containers(&mut self, entry: &Entry<'_>, reported: ReportedInstance<'_>) {
         let Some(workload) = self.workloads.get(reported.workload) else { return };
-        if workload.spec.compose().is_none() || !self.has(Feature::LastGoodSecrets) {
-            return;
+        if workload.spec.compose().is_some() && self.has(Feature::LastGoodSecrets) {
+            self.note_changed_containers(entry, reported.workload);
         }
-        if let Some(placement) = self.placement_mut(reported) {
-            placement.secrets.in_variables = placement.secrets.in_files;
-        }
-        self.note_changed_containers(entry, reported.workload);
     }
 
     fn note_failed_container(

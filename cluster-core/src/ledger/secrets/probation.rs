@@ -40,12 +40,31 @@ impl Workload {
     }
 }
 
+/// How much of an instance has started with the newest value of a secret.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Started {
+    Nothing,
+    /// Other containers may still run with the earlier value. So a failure counts against the value, but serving proves nothing.
+    SomeContainers,
+    AllUsers,
+}
+
 impl Ledger {
-    /// The reload of a process changes only `in_files`, so `in_variables` tells which values the instance had at its start.
-    fn has_started_with(&self, workload: &Workload, placement: &Placement, name: &str) -> bool {
-        let secret = self.secrets.values.get(name);
-        secret.is_some_and(|secret| placement.secrets.in_variables >= secret.version)
-            && workload.spec_of(placement).loaded_secrets().any(|used| used == name)
+    /// A reload changes only `in_files`, so `in_variables` tells which values the instance had at its start.
+    /// The reload of a Compose project also recreates the containers that mount the secret.
+    fn started_with(&self, workload: &Workload, placement: &Placement, name: &str) -> Started {
+        let spec = workload.spec_of(placement);
+        let secret = self.secrets.values.get(name).filter(|_| spec.loaded_secrets().any(|used| used == name));
+        let Some(secret) = secret else { return Started::Nothing };
+        if placement.secrets.in_variables >= secret.version {
+            Started::AllUsers
+        } else if spec.compose().is_none() || placement.secrets.in_files < secret.version {
+            Started::Nothing
+        } else if workload.may_have_passed_on(&placement.services, name) {
+            Started::SomeContainers
+        } else {
+            Started::AllUsers
+        }
     }
 
     /// The secrets whose probation is over once this instance has served for `SECRET_PROBATION_MS`.
@@ -54,7 +73,7 @@ impl Ledger {
         // An update that removes a secret may still be rolled back.
         let is_settled = workload.update.is_none();
         let is_being_proven = |name: &&str| {
-            self.has_started_with(workload, placement, name)
+            self.started_with(workload, placement, name) == Started::AllUsers
                 || (is_settled && workload.spec.loaded_secrets().all(|used| used != *name))
         };
         workload.secrets_on_probation().filter(is_being_proven).map(str::to_owned).collect()
@@ -87,7 +106,7 @@ impl Ledger {
         }
         let mut failed: Vec<(String, u64)> = workload
             .secrets_on_probation()
-            .filter(|name| self.has_started_with(workload, placement, name))
+            .filter(|name| self.started_with(workload, placement, name) != Started::Nothing)
             .map(|name| (name.to_owned(), self.secrets.values[name].version))
             .collect();
         let Some(rotation) = workload.rotation.as_deref() else { return };
@@ -104,6 +123,10 @@ impl Ledger {
             if is_first_failure {
                 rotation.retrial = Some(Retrial::Pending);
                 rotation.ordered.insert(name);
+            }
+            // A project has one instance, which has just failed with the value.
+            if workload.spec.compose().is_some() {
+                continue;
             }
             // Instances that were only reloaded may have ignored the value, and must not accept it again.
             for reloaded in workload.placed_mut().filter(|placed| placed.secrets.in_variables < version) {

@@ -78,7 +78,7 @@ pub struct Rotation {
     /// When a container of a Compose project last changed its state, or was recreated. See containers.rs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub containers_changed_at: Option<WallTime>,
-    /// The failures of containers that the secrets may have caused, since values were last accepted.
+    /// The failures of containers that the secrets may have caused, since values were last accepted or the containers settled.
     #[serde(default, skip_serializing_if = "is_default")]
     pub container_failures: u32,
 }

@@ -26,15 +26,27 @@ fn on_trial(level: u16) -> Play {
     play
 }
 
+/// The project has run for 2 minutes, and has just recreated its containers with a new value.
+fn reloaded() -> Play {
+    let mut play = running_at(5, with_password("one"));
+    play.run(120_000);
+    set(&mut play, KEY, true);
+    let order = reload_order(&mut play).unwrap();
+    let result = Ok(newest(&play));
+    play.report("db", 0, Report::Reloaded { order, result });
+    play
+}
+
 /// Reports the state and the restarts of each container.
 fn report_containers(play: &mut Play, containers: &[(ServiceState, u32)]) {
-    let services = containers.iter().zip(["web", "sql"]).map(|(&(state, restarts), name)| ServiceStatus {
-        name: name.to_owned(),
-        number: 1,
-        state,
-        restarts,
-        last_failure: (restarts > 0).then(|| "service web exited".into()),
-    });
+    let services =
+        containers.iter().zip(["web", "sql", "side"]).map(|(&(state, restarts), name)| ServiceStatus {
+            name: name.to_owned(),
+            number: 1,
+            state,
+            restarts,
+            last_failure: (restarts > 0).then(|| "service web exited".into()),
+        });
     play.report("db", 0, Report::Services { services: services.collect() });
 }
 
@@ -67,14 +79,7 @@ fn the_restart_of_a_container_begins_the_probation_again() {
 
 #[test]
 fn a_container_that_keeps_exiting_after_a_start_or_a_reload_gets_the_earlier_value() {
-    let mut reloaded = running_at(5, with_password("one"));
-    reloaded.run(120_000);
-    set(&mut reloaded, KEY, true);
-    let order = reload_order(&mut reloaded).unwrap();
-    let result = Ok(newest(&reloaded));
-    reloaded.report("db", 0, Report::Reloaded { order, result });
-
-    for mut play in [on_trial(5), reloaded] {
+    for mut play in [on_trial(5), reloaded()] {
         for restarts in [1, 2] {
             play.run(15_000);
             assert!(!prefers_last_good(&play));
@@ -105,6 +110,53 @@ fn a_value_that_only_an_init_container_mounts_is_judged_by_the_others() {
         report_containers(&mut play, &[(Completed, 0), (Running, restarts)]);
     }
     assert!(prefers_last_good(&play));
+}
+
+#[test]
+fn a_reload_proves_a_value_unless_an_init_container_may_have_passed_it_on() {
+    for (state, kept_values) in [(Running, 0), (Completed, 1)] {
+        let mut play = reloaded();
+        report_containers(&mut play, &[(state, 0), (Running, 0)]);
+        play.run(120_000);
+        assert_eq!(play.ledger.secrets.values["db"].earlier.len(), kept_values);
+    }
+}
+
+#[test]
+fn a_value_that_was_passed_on_is_refused_when_its_reader_fails_later() {
+    let mut play = reloaded();
+    for restarts in 0..=2 {
+        report_containers(&mut play, &[(Completed, 0), (Running, restarts)]);
+        play.run(if restarts == 0 { 120_000 } else { 1_000 });
+    }
+    assert!(prefers_last_good(&play));
+}
+
+#[test]
+fn rare_failures_do_not_refuse_a_value_that_was_passed_on() {
+    let mut play = reloaded();
+    for restarts in 0..=3 {
+        report_containers(&mut play, &[(Completed, 0), (Running, restarts)]);
+        play.run(120_000);
+    }
+    assert_eq!(play.count("evicted db"), 0);
+}
+
+#[test]
+fn a_running_user_does_not_prove_a_value_while_a_possible_reader_keeps_exiting() {
+    let mut spec = with_password("one");
+    let password = FileSpec::new(FileSource::Secret("db".into()));
+    spec.files.insert("/run/secrets/side/password".to_owned(), password);
+    let mut play = running_at(5, spec);
+    set(&mut play, KEY, false);
+    let through = newest(&play);
+    play.report("db", 0, Report::SecretsLoaded { through });
+    for restarts in 1..=6 {
+        report_containers(&mut play, &[(Completed, 0), (Running, restarts), (Running, 0)]);
+        play.run(25_000);
+    }
+    assert_eq!(play.count("evicted db"), 0);
+    assert_eq!(play.ledger.secrets.values["db"].earlier.len(), 1);
 }
 
 #[test]
