@@ -141,29 +141,24 @@ impl Ledger {
             .cloned();
         let may_blame_secrets =
             !self.maintenance.covers(reported.workload) && workload.may_blame_secrets(placement, entry.now);
-        // A value that was passed on may stay on probation for weeks, in which single failures must not add up.
-        if had_settled && let Some(rotation) = self.rotation_mut(reported.workload) {
-            rotation.container_failures = 0;
-        }
-        if has_changed {
-            self.note_changed_containers(entry, reported.workload);
+        if has_changed && let Some(rotation) = self.rotation_mut(reported.workload) {
+            rotation.containers_changed_at = Some(entry.now);
+            rotation.containers_have_settled |= had_settled;
         }
         if let Some(failed) = failed.filter(|_| may_blame_secrets) {
             self.note_failed_container(entry, reported, &failed);
         }
     }
 
-    fn note_changed_containers(&mut self, entry: &Entry<'_>, name: &str) {
-        if let Some(rotation) = self.rotation_mut(name) {
-            rotation.containers_changed_at = Some(entry.now);
-        }
-    }
-
     /// The reload of a project recreates the affected containers, so their probation begins again.
     pub(super) fn note_recreated_containers(&mut self, entry: &Entry<'_>, reported: ReportedInstance<'_>) {
         let Some(workload) = self.workloads.get(reported.workload) else { return };
-        if workload.spec.compose().is_some() && self.has(Feature::LastGoodSecrets) {
-            self.note_changed_containers(entry, reported.workload);
+        if workload.spec.compose().is_none() || !self.has(Feature::LastGoodSecrets) {
+            return;
+        }
+        if let Some(rotation) = self.rotation_mut(reported.workload) {
+            rotation.containers_changed_at = Some(entry.now);
+            rotation.containers_have_settled = false;
         }
     }
 

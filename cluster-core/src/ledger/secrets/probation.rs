@@ -44,7 +44,7 @@ impl Workload {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Started {
     Nothing,
-    /// Other containers may still run with the earlier value. So a failure counts against the value, but serving proves nothing.
+    /// Other containers may still run with the earlier value, so serving doesn't prove the new one.
     SomeContainers,
     AllUsers,
 }
@@ -104,12 +104,18 @@ impl Ledger {
         if is_updated || workload.is_outdated(placement) {
             return;
         }
+        let Some(rotation) = workload.rotation.as_deref() else { return };
+        let may_be_cause = |name: &&str| match self.started_with(workload, placement, name) {
+            Started::Nothing => false,
+            // The earlier value may be kept for weeks, and be revoked meanwhile. Only the next start tests the new one again.
+            Started::SomeContainers => !rotation.containers_have_settled,
+            Started::AllUsers => true,
+        };
         let mut failed: Vec<(String, u64)> = workload
             .secrets_on_probation()
-            .filter(|name| self.started_with(workload, placement, name) != Started::Nothing)
+            .filter(may_be_cause)
             .map(|name| (name.to_owned(), self.secrets.values[name].version))
             .collect();
-        let Some(rotation) = workload.rotation.as_deref() else { return };
         // The latest change is undone first. What earlier changes have replaced may be revoked, or no longer fit the files.
         let is_latest = |name: &String| !rotation.accepted_earlier.contains(name);
         if failed.iter().any(|(name, _)| is_latest(name)) {

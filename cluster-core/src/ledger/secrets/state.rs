@@ -78,9 +78,12 @@ pub struct Rotation {
     /// When a container of a Compose project last changed its state, or was recreated. See containers.rs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub containers_changed_at: Option<WallTime>,
-    /// The failures of containers that the secrets may have caused, since values were last accepted or the containers settled.
+    /// The failures of containers that the secrets may have caused, since values were last accepted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub container_failures: u32,
+    /// Since the last reload, the containers have once been up for as long as a probation takes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub containers_have_settled: bool,
 }
 
 /// Values that have failed their probation are tried once more, because the failures may have had another cause.

@@ -123,23 +123,18 @@ fn a_reload_proves_a_value_unless_an_init_container_may_have_passed_it_on() {
 }
 
 #[test]
-fn a_value_that_was_passed_on_is_refused_when_its_reader_fails_later() {
-    let mut play = reloaded();
-    for restarts in 0..=2 {
-        report_containers(&mut play, &[(Completed, 0), (Running, restarts)]);
-        play.run(if restarts == 0 { 120_000 } else { 1_000 });
+fn failures_refuse_a_value_that_was_passed_on_only_until_the_containers_have_settled() {
+    for (up_ms, is_refused) in [(25_000, true), (80_000, false)] {
+        let mut play = reloaded();
+        report_containers(&mut play, &[(Completed, 0), (Running, 0)]);
+        play.run(up_ms);
+        for restarts in [1, 2] {
+            report_containers(&mut play, &[(Completed, 0), (Running, restarts)]);
+            play.run(1_000);
+        }
+        assert_eq!(prefers_last_good(&play), is_refused);
+        assert_eq!(play.ledger.secrets.values["db"].earlier.len(), 1);
     }
-    assert!(prefers_last_good(&play));
-}
-
-#[test]
-fn rare_failures_do_not_refuse_a_value_that_was_passed_on() {
-    let mut play = reloaded();
-    for restarts in 0..=3 {
-        report_containers(&mut play, &[(Completed, 0), (Running, restarts)]);
-        play.run(120_000);
-    }
-    assert_eq!(play.count("evicted db"), 0);
 }
 
 #[test]
