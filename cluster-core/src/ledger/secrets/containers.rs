@@ -91,16 +91,18 @@ impl Workload {
     /// Whether the failure of this container counts against the new values. A fallback restarts the whole project, so a
     /// container without the secret counts only if no running container could show whether the value works.
     fn counts_against_secrets(&self, container: &ServiceStatus, containers: &[ServiceStatus]) -> bool {
-        self.changed_secrets().any(|secret| {
-            let has_running_user =
-                containers.iter().any(|one| one.state != ServiceState::Completed && self.mounts(one, secret));
-            self.mounts(container, secret)
-                || (self.may_have_passed_on(containers, secret) && !has_running_user)
-        })
+        self.changed_secrets()
+            .any(|secret| self.mounts(container, secret) || self.is_only_passed_on(containers, secret))
+    }
+
+    /// Whether all containers that mount the secret have completed.
+    pub(super) fn is_only_passed_on(&self, containers: &[ServiceStatus], secret: &str) -> bool {
+        let mut users = containers.iter().filter(|one| self.mounts(one, secret)).peekable();
+        users.peek().is_some() && users.all(|user| user.state == ServiceState::Completed)
     }
 
     /// Whether a container that has completed may have written the value where others read it at their start.
-    pub(super) fn may_have_passed_on(&self, containers: &[ServiceStatus], secret: &str) -> bool {
+    fn may_have_passed_on(&self, containers: &[ServiceStatus], secret: &str) -> bool {
         containers.iter().any(|one| one.state == ServiceState::Completed && self.mounts(one, secret))
     }
 

@@ -60,7 +60,7 @@ impl Ledger {
             Started::AllUsers
         } else if spec.compose().is_none() || placement.secrets.in_files < secret.version {
             Started::Nothing
-        } else if workload.may_have_passed_on(&placement.services, name) {
+        } else if workload.is_only_passed_on(&placement.services, name) {
             Started::SomeContainers
         } else {
             Started::AllUsers

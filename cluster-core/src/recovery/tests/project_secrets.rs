@@ -26,9 +26,17 @@ fn on_trial(level: u16) -> Play {
     play
 }
 
+/// The first and the third container mount the secret.
+fn with_shared_password() -> WorkloadSpec {
+    let mut spec = with_password("one");
+    let password = FileSpec::new(FileSource::Secret("db".into()));
+    spec.files.insert("/run/secrets/side/password".to_owned(), password);
+    spec
+}
+
 /// The project has run for 2 minutes, and has just recreated its containers with a new value.
-fn reloaded() -> Play {
-    let mut play = running_at(5, with_password("one"));
+fn reloaded(spec: WorkloadSpec) -> Play {
+    let mut play = running_at(5, spec);
     play.run(120_000);
     set(&mut play, KEY, true);
     let order = reload_order(&mut play).unwrap();
@@ -79,7 +87,7 @@ fn the_restart_of_a_container_begins_the_probation_again() {
 
 #[test]
 fn a_container_that_keeps_exiting_after_a_start_or_a_reload_gets_the_earlier_value() {
-    for mut play in [on_trial(5), reloaded()] {
+    for mut play in [on_trial(5), reloaded(with_password("one"))] {
         for restarts in [1, 2] {
             play.run(15_000);
             assert!(!prefers_last_good(&play));
@@ -113,10 +121,10 @@ fn a_value_that_only_an_init_container_mounts_is_judged_by_the_others() {
 }
 
 #[test]
-fn a_reload_proves_a_value_unless_an_init_container_may_have_passed_it_on() {
+fn a_reload_proves_a_value_unless_only_init_containers_mount_it() {
     for (state, kept_values) in [(Running, 0), (Completed, 1)] {
-        let mut play = reloaded();
-        report_containers(&mut play, &[(state, 0), (Running, 0)]);
+        let mut play = reloaded(with_shared_password());
+        report_containers(&mut play, &[(Completed, 0), (Running, 0), (state, 0)]);
         play.run(120_000);
         assert_eq!(play.ledger.secrets.values["db"].earlier.len(), kept_values);
     }
@@ -125,7 +133,7 @@ fn a_reload_proves_a_value_unless_an_init_container_may_have_passed_it_on() {
 #[test]
 fn failures_refuse_a_value_that_was_passed_on_only_until_the_containers_have_settled() {
     for (up_ms, is_refused) in [(25_000, true), (80_000, false)] {
-        let mut play = reloaded();
+        let mut play = reloaded(with_password("one"));
         report_containers(&mut play, &[(Completed, 0), (Running, 0)]);
         play.run(up_ms);
         for restarts in [1, 2] {
@@ -139,10 +147,7 @@ fn failures_refuse_a_value_that_was_passed_on_only_until_the_containers_have_set
 
 #[test]
 fn a_running_user_does_not_prove_a_value_while_a_possible_reader_keeps_exiting() {
-    let mut spec = with_password("one");
-    let password = FileSpec::new(FileSource::Secret("db".into()));
-    spec.files.insert("/run/secrets/side/password".to_owned(), password);
-    let mut play = running_at(5, spec);
+    let mut play = running_at(5, with_shared_password());
     set(&mut play, KEY, false);
     let through = newest(&play);
     play.report("db", 0, Report::SecretsLoaded { through });
