@@ -291,6 +291,14 @@ fn not_ready(backend: &Backend) -> Option<String> {
     (behind > LEDGER_BEHIND).then(|| format!("{me} is {behind} entries behind the ledger and catches up\n"))
 }
 
+/// Whether this agent's state counts as current on pages, for which the leader isn't asked.
+fn follows_leader(backend: &Backend) -> bool {
+    let live = backend.live.borrow().clone();
+    let raft = backend.raft.view();
+    let is_behind = raft.committed.saturating_sub(raft.applied) > LEDGER_BEHIND;
+    live.is_leader || (live.leader.is_some() && live.refusal.is_none() && !is_behind)
+}
+
 /// Answers in OpenMetrics if the client accepts it, and otherwise in Prometheus's text format.
 async fn metrics(State(agent): State<Agent>, uri: Uri, headers: HeaderMap) -> Response {
     let scope = match MetricsScope::parse(uri.query()) {

@@ -129,7 +129,9 @@ impl Campaign {
                 let there: BTreeSet<&str> = status.workloads.iter().map(|w| w.name.as_str()).collect();
                 let lost: Vec<&String> =
                     written.iter().filter(|name| !there.contains(name.as_str())).collect();
-                run.check(lost.is_empty(), || format!("these acknowledged writes are lost: {lost:?}"));
+                run.check(lost.is_empty(), || {
+                    format!("these acknowledged writes are missing: {lost:?}, in {}", status.brief())
+                });
             }
             Err(error) => run.problems.push(format!("it doesn't recover: {error}")),
         }

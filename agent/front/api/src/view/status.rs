@@ -4,7 +4,7 @@
 //! - Degraded: a node is dead, suspect, sick or quarantined, an agent or a voter is down, an instance is missing, a
 //!   failure is open, a stop takes long, no instance of a workload has served for half a minute, the owner of
 //!   an address can't use it, a user's critical rule fires, notifications can't be delivered, or the cluster can't
-//!   survive a loss until new hosts vote. Also a workload that is at risk.
+//!   survive a loss until new hosts vote. Also a workload that is at risk, and a state that may be old.
 //! - Healthy: everything else, including what an operator has planned, such as drained nodes, and stopped or starting
 //!   workloads.
 
@@ -168,8 +168,8 @@ impl ApiView<'_> {
         self.check_alerting(&mut verdict);
         self.check_channel_secrets(&mut verdict);
         if !consistent {
-            let copy = status::STALE_ANSWER.with(&[&self.me.name]);
-            verdict.reasons.push(copy);
+            // An old ledger lacks the failures that have happened since.
+            verdict.add(v1::Health::Degraded, status::STALE_ANSWER.with(&[&self.me.name]));
         }
         for unreached in &self.live.unreached {
             verdict.add(v1::Health::Degraded, unreached.why.clone());

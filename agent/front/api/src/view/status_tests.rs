@@ -223,6 +223,15 @@ fn cluster_without_a_leader_is_critical() {
 }
 
 #[test]
+fn a_state_that_the_leader_has_not_confirmed_is_not_healthy() {
+    let stage = TestCluster::healthy();
+    assert_eq!(stage.view().status(true).health(), Health::Healthy);
+    let status = stage.view().status(false);
+    assert_eq!(status.health(), Health::Degraded);
+    assert!(status.reasons[0].ends_with("it may be old."), "{:?}", status.reasons);
+}
+
+#[test]
 fn planned_changes_are_healthy() {
     let mut stage = TestCluster::healthy();
     stage.play(Body::WorkloadStopped { name: "counter".into() });

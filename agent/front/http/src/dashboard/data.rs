@@ -15,7 +15,7 @@ use holdfast_api::{
     view::{self, ApiView},
     workload::moves,
 };
-use holdfast_common::{clock, limits::LEDGER_BEHIND};
+use holdfast_common::clock;
 use holdfast_dashboard::{
     Language,
     pages::{
@@ -90,13 +90,12 @@ pub struct Overview {
 }
 
 pub fn overview(backend: &Backend) -> Overview {
-    let raft = backend.raft.view();
-    let is_current = raft.committed.saturating_sub(raft.applied) <= LEDGER_BEHIND;
+    let is_current = crate::follows_leader(backend);
     let silences = alert_list::silences_in_force(backend);
     read(backend, |view| {
         let open = worst_first(view.ledger.unended_failures());
         let (alerts, left_out) = alert_list::summary(view, &silences, SUMMARY_ROWS);
-        let status = view.summary(is_current && view.live.leader.is_some());
+        let status = view.summary(is_current);
         let hosts = Hosts::new(view);
         Overview {
             grid: Grid::new(&status, |workload| hosts.standings(workload)),

@@ -61,7 +61,7 @@ pub fn render(backend: &Backend, recoveries: &Recoveries, scope: MetricsScope) -
     // A copy, because a reader that takes long holds up the next entry and all other readers.
     let ledger = backend.read(Ledger::clone);
     let view = ApiView { ledger: &ledger, live: &live, me: &backend.identity, now };
-    let status = view.summary(live.is_leader);
+    let status = view.summary(crate::follows_leader(backend));
     describe(cluster, &status, live.is_leader);
     failures::register(cluster, &ledger, recoveries);
     if scope == MetricsScope::Cluster {
