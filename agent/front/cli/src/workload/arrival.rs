@@ -18,6 +18,16 @@ const TESTED_WITHIN: Duration = Duration::from_secs(15);
 /// A longer wait is mentioned.
 const SILENT_FOR: Duration = Duration::from_secs(3);
 
+/// Returns why the workload's addresses don't work, if they don't in time.
+pub async fn wait(client: &CliClient, name: &str) -> Result<Option<String>, ClientError> {
+    Ok(follow(client, name).await?.err())
+}
+
+/// The same after a move. Returns the workload as clients reach it: an instance moves on if the calls for its address fail.
+pub async fn require(client: &CliClient, name: &str) -> Result<Workload, CliError> {
+    follow(client, name).await?.map_err(CliError::Failed)
+}
+
 /// An address at which clients can't be expected yet.
 #[derive(Debug)]
 struct Awaited {
@@ -25,29 +35,23 @@ struct Awaited {
     error: String,
 }
 
-/// Returns why an address doesn't work, if one doesn't in time.
-pub async fn wait(client: &CliClient, name: &str) -> Result<Option<String>, ClientError> {
+async fn follow(client: &CliClient, name: &str) -> Result<Result<Workload, String>, ClientError> {
     let (began, mut is_mentioned, mut latest) = (Instant::now(), false, None);
     loop {
         let workload = client.follow_workload(name).await?;
         latest = next_awaited(&workload, latest);
         let Some(Awaited { limit, error }) = &latest else {
             workload.addresses.iter().filter_map(note).for_each(|note| eprintln!("{note}"));
-            return Ok(None);
+            return Ok(Ok(workload));
         };
         if began.elapsed() > *limit {
-            return Ok(Some(error.clone()));
+            return Ok(Err(error.clone()));
         }
         if began.elapsed() > SILENT_FOR && !std::mem::replace(&mut is_mentioned, true) {
             eprintln!("waiting until clients reach {} at its address", or_dash(name));
         }
         tokio::time::sleep(POLL).await;
     }
-}
-
-/// The same after a move.
-pub async fn require(client: &CliClient, name: &str) -> Result<(), CliError> {
-    wait(client, name).await?.map_or(Ok(()), |why| Err(CliError::Failed(why)))
 }
 
 /// If the calls for an address fail, its instance moves to another host. What was awaited `before` stays so meanwhile.

@@ -66,8 +66,7 @@ pub async fn switch(session: &Session, client: &CliClient, args: SwitchArgs) -> 
     if now.generation == before.generation || to.is_some_and(|to| now.primary != Some(to)) {
         return Err(wrong_primary("the switch has failed", &done));
     }
-    super::arrival::require(client, &name).await?;
-    let reached = client.follow_workload(&name).await?;
+    let reached = super::arrival::require(client, &name).await?;
     if roles(&reached).is_some_and(|later| later.primary != now.primary) {
         return Err(wrong_primary("the primary has changed again", &reached));
     }
@@ -131,9 +130,13 @@ fn describe_promoted(workload: &Workload) -> String {
     let Some(waiting) = roles(workload).filter(|database| writes_wait(database)) else {
         return has_primary(workload);
     };
+    let is_strict = workload.spec.as_ref().is_some_and(|spec| {
+        spec.postgresql.as_ref().is_some_and(|database| database.strict)
+            || spec.data.as_ref().is_some_and(|data| data.strict == Some(true))
+    });
+    let advice = if is_strict { " To continue with one copy, apply its file without `strict`." } else { "" };
     format!(
-        "{} has its primary on {}, but writes wait until another copy confirms them. To continue with one copy, apply its \
-         file without `strict`.\n",
+        "{} has its primary on {}, but writes wait until another copy confirms them.{advice}\n",
         or_dash(&workload.name),
         or_dash(waiting.primary.as_deref().unwrap_or_default())
     )
@@ -323,20 +326,27 @@ mod tests {
 
     #[test]
     fn a_promotion_says_if_writes_wait() {
-        let promoted = |problem: Option<u16>| {
+        let promoted = |problem: Option<u16>, spec| {
             let code = problem.and_then(cluster_core::text::catalogue::code_of);
             let problems_facts = code.into_iter().map(|code| Fact { code, values: Vec::new() }).collect();
             let database = Database { primary: Some("n3".into()), problems_facts, ..Database::default() };
             describe_promoted(&Workload {
                 name: "db".into(),
                 database: Some(database),
+                spec,
                 ..Workload::default()
             })
         };
-        assert_eq!(promoted(None), "db accepts writes on n3.\n");
+        assert_eq!(promoted(None, None), "db accepts writes on n3.\n");
         // The released ids of the messages for a database and for a volume.
         for waits in [210, 4318] {
-            assert!(promoted(Some(waits)).starts_with("db has its primary on n3, but writes wait"));
+            let said = promoted(Some(waits), None);
+            assert!(said.starts_with("db has its primary on n3, but writes wait"), "{said}");
+            assert!(!said.contains("strict"), "{said}");
         }
+        let strict =
+            "[workload.db]\nexec.command = ['a']\ndata = { path = '/srv/db', copies = 2, strict = true }";
+        let spec = holdfast_config::workload::parse("w.toml", strict).unwrap().pop();
+        assert!(promoted(Some(4318), spec).contains("without `strict`"));
     }
 }

@@ -56,9 +56,8 @@ pub async fn migrate(session: &Session, client: &CliClient, args: MigrateArgs) -
     };
     let moving = Moving::new(&ordered, index, to.as_deref());
     let places = wait(client, &moving).await?;
-    arrival::require(client, &ordered.name).await?;
-    // An instance moves on if the calls for its address fail.
-    if moving.has_moved_on(&client.follow_workload(&ordered.name).await?, &places) {
+    let reached = arrival::require(client, &ordered.name).await?;
+    if moving.has_moved_on(&reached, &places) {
         return Err(CliError::Failed(format!(
             "{} hasn't stayed on {}; `holdfast events` says why",
             moving.name,
