@@ -135,6 +135,7 @@ fn spec_with_volume() -> WorkloadSpec {
         from: Some("n1".to_owned()),
         port: 7_500,
         expected_bytes: 0,
+        also: Vec::new(),
     });
     spec
 }

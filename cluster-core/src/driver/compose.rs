@@ -32,7 +32,8 @@ impl Interface for Box<ComposeSpec> {
     }
 
     fn level(&self) -> u16 {
-        4
+        let has_lists = !(self.directories.is_empty() && self.networks.is_empty() && self.volumes.is_empty());
+        if self.as_compose || has_lists { 5 } else { 4 }
     }
 
     fn needs(&self, _spec: &WorkloadSpec) -> Vec<String> {

@@ -158,6 +158,8 @@ features! {
         DamagedCopies,
         /// An order to back up a volume is complete if the volume is still empty.
         EmptyVolumeBackups,
+        /// Workloads with volumes can share a host, and Compose projects can behave as under Compose.
+        Groups,
         /// Hosts report differences from the running host, unreplicated writes and changed files.
         HostObservations,
         /// A service keeps the last good values of its secrets until it has accepted the new ones.

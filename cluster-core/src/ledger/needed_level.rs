@@ -263,6 +263,9 @@ impl WorkloadSpec {
         let of_settings = if !self.ignored_paths.is_empty()
             || !self.placement.reserve.is_empty()
             || self.clouds().next().is_some()
+            || self.storage.volume().is_some_and(|volume| !volume.also.is_empty())
+            || (self.placement.with.is_some() && self.storage.has_volume())
+            || self.driver.level() == 5
         {
             5
         } else if !self.is_of_level_3() {

@@ -1115,6 +1115,20 @@ pub struct ComposeSpec {
     pub host_paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "4")]
     pub external_networks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Its names, mounts and restart rules are those of Compose. False for a project of release 0.3, until `--as-compose`.
+    #[prost(bool, tag = "5")]
+    pub as_compose: bool,
+    /// For each replicated directory or volume, its place below `DataSpec.path`.
+    #[prost(btree_map = "string, string", tag = "6")]
+    pub directories: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// The networks that it creates, and the volumes that it mounts, by their names in the engine.
+    #[prost(string, repeated, tag = "7")]
+    pub networks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "8")]
+    pub volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// How the command line has read a project. Paths are relative to the project's directory.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1245,6 +1259,9 @@ pub struct DataSpec {
     /// Files and directories outside `path` that the service writes, and that needn't move. Also without `copies`.
     #[prost(string, repeated, tag = "11")]
     pub ignore: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Further directories in the same volume. Needs `copies`.
+    #[prost(string, repeated, tag = "12")]
+    pub also: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupSpec {
@@ -3425,6 +3442,9 @@ pub struct ExamineProjectResponse {
         ::prost::alloc::string::String,
         ExaminedSource,
     >,
+    /// All agents of the cluster know `ComposeSpec.as_compose`.
+    #[prost(bool, tag = "8")]
+    pub knows_as_compose: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExaminedSource {

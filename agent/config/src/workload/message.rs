@@ -139,7 +139,8 @@ convert_struct! { Ulimit <=> Ulimit { soft, hard } }
 convert_struct! { PinnedImage <=> PinnedImage { name, digest, id, content, platform, pull } }
 convert_struct! { ComposeSource <=> ComposeSource { files, env_files, profiles, allow_engine_socket } }
 convert_struct! {
-    ComposeSpec(project) <=> ComposeSpec(message) { source = or_default(message.source.as_ref())?, images, host_paths, external_networks }
+    ComposeSpec(project) <=> ComposeSpec(message) { source = or_default(message.source.as_ref())?, images, host_paths, external_networks,
+        as_compose, directories, networks, volumes }
 }
 
 convert_struct! {
@@ -171,6 +172,7 @@ fn read_volume(message: &v1::DataSpec) -> Result<Option<VolumeSpec>, InvalidValu
         from: message.from.clone(),
         port: u16::try_from(port).map_err(|_| InvalidValue::Port { name: "data.port".to_owned(), port })?,
         expected_bytes: message.expected_bytes(),
+        also: message.also.clone(),
     }))
 }
 
@@ -196,6 +198,7 @@ fn write_data(spec: &WorkloadSpec) -> Option<v1::DataSpec> {
         message.from.clone_from(&volume.from);
         message.port = (volume.port != 0).then_some(volume.port.into());
         message.expected_bytes = (volume.expected_bytes != 0).then_some(volume.expected_bytes);
+        message.also.clone_from(&volume.also);
     }
     Some(message)
 }

@@ -36,6 +36,7 @@ pub(super) fn volume(data: &Section<'_>, path: Option<&str>, mistakes: &mut Mist
         from: mistakes.or_default(data.text("from")),
         port: u16::try_from(port).expect("within the range"),
         expected_bytes: 0,
+        also: Vec::new(),
     })
 }
 

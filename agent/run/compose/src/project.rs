@@ -11,7 +11,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-pub const VERSION: u32 = 1;
+/// The newest format, which only a project with `as_compose` has. Earlier releases would ignore its rules.
+pub const VERSION: u32 = 2;
+pub const FIRST_VERSION: u32 = 1;
 /// The directory in the data with the volumes that have no name.
 pub const ANONYMOUS: &str = "anonymous";
 
@@ -49,6 +51,9 @@ pub struct Project {
     /// The `files` whose `uid`, `gid` and `mode` in the Compose file are ignored, as they were before the adoption.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub ignored_access: BTreeSet<String>,
+    /// Its names, mounts and restart rules are those of Compose, and not those of release 0.3.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub as_compose: bool,
 }
 
 /// An operator's choice is valid once, so that neither a later version nor a restored ledger repeats it.

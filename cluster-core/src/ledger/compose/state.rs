@@ -1,7 +1,7 @@
 //! The public part of a project, and the states of its services.
 
 use crate::{
-    ledger::Pull,
+    ledger::{Pull, is_default},
     text::{Text, catalogue::compose},
 };
 use serde::{Deserialize, Serialize};
@@ -15,6 +15,18 @@ pub struct ComposeSpec {
     /// What the project mounts from its host. It doesn't move with the project.
     pub host_paths: Vec<String>,
     pub external_networks: Vec<String>,
+    /// Its names, mounts and restart rules are those of Compose. From feature level 5 on, as are the fields below.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub as_compose: bool,
+    /// For each replicated directory or volume, its place in the data.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub directories: BTreeMap<String, String>,
+    /// The networks that it creates, by their names in the engine.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub networks: Vec<String>,
+    /// The volumes that it mounts, by their names in the engine.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub volumes: Vec<String>,
 }
 
 /// How the command line has read the project. Hosts don't use it.

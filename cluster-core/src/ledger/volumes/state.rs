@@ -34,6 +34,9 @@ pub struct VolumeSpec {
     /// What the service will copy into the new volume. Without `size_bytes`, the volume begins with room for that.
     #[serde(default, skip_serializing_if = "is_default")]
     pub expected_bytes: u64,
+    /// Further directories of the service that are in the volume. From feature level 5 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub also: Vec<String>,
 }
 
 impl VolumeSpec {
@@ -54,6 +57,7 @@ impl VolumeSpec {
             from: None,
             port: 0,
             expected_bytes: 0,
+            also: Vec::new(),
         }
     }
 }

@@ -112,5 +112,6 @@ async fn examine_here(
         containers: containers.collect(),
         paths: found.paths.into_iter().map(source).collect(),
         volumes: found.volumes.into_iter().map(source).collect(),
+        knows_as_compose: api.backend.read(|ledger| ledger.may_use(cluster_core::ledger::Feature::Groups)),
     })
 }

@@ -12,7 +12,7 @@ mod tests;
 use crate::{
     config::Config,
     mask::{self, Mask},
-    project::{Condition, Definition, Project, Source, VERSION},
+    project::{Condition, Definition, FIRST_VERSION, Project, Source, VERSION},
 };
 use cluster_core::{
     ledger::{FileSource, PortProtocol},
@@ -26,6 +26,8 @@ use std::{
 
 #[derive(Clone, Debug, Default)]
 pub struct Options {
+    /// As in `Project`.
+    pub as_compose: bool,
     pub allow_engine_socket: bool,
     /// Those of the workload.
     pub addresses: Vec<IpAddr>,
@@ -71,7 +73,8 @@ pub fn translate(config: &Config, options: &Options) -> Translation {
     let mut translator =
         Translator { config, options, mask: Mask::new(&hidden), result: Translation::default() };
     let project = &mut translator.result.project;
-    project.version = VERSION;
+    project.version = if options.as_compose { VERSION } else { FIRST_VERSION };
+    project.as_compose = options.as_compose;
     project.name = text(&config.resolved["name"]).to_owned();
     project.hidden = hidden;
     translator.all();

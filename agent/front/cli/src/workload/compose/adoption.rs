@@ -22,6 +22,8 @@ pub struct Site {
     file: String,
     /// Whether Compose itself has created containers of the project there.
     pub has_containers: bool,
+    /// False while the cluster has agents of release 0.3.
+    pub knows_as_compose: bool,
 }
 
 impl Site {
@@ -53,7 +55,14 @@ impl Site {
         let is_source = from.is_some() || found.host == holdfast_docker::project::host_identity();
         let project = if is_new && is_source { found.project } else { project };
         let file = if is_new { file } else { String::new() };
-        Ok(Self { node: found.node, is_source, project, file, has_containers: !found.containers.is_empty() })
+        Ok(Self {
+            node: found.node,
+            is_source,
+            project,
+            file,
+            has_containers: !found.containers.is_empty(),
+            knows_as_compose: found.knows_as_compose,
+        })
     }
 
     /// This node, if it has containers of the project that aren't the workload's original.

@@ -1,7 +1,7 @@
 //! Makes the workload of a project from its files, its options, and the version that the cluster has.
 
 use super::{
-    ComposeArgs, ROLLBACK_KEEPS_DATA, adoption, age, images, imports, invalid, is_own_file,
+    ComposeArgs, ROLLBACK_KEEPS_DATA, adoption, age, images, imports, invalid, is_own_file, spec,
     stored::{NewSecret, Stored},
 };
 use crate::{
@@ -11,17 +11,14 @@ use crate::{
     workload::state,
 };
 use cluster_core::{
-    ledger::{
-        AddressSpec, ComposeSource, ComposeSpec, Driver, FileSource, FileSpec, Kind, PortProtocol,
-        VolumeSpec, WorkloadSpec,
-    },
+    ledger::{AddressSpec, ComposeSource, FileSource, Kind, VolumeSpec, WorkloadSpec},
     limits::{NAME_BYTES, SECRET_BYTES},
 };
 use holdfast_compose::{
     config::Request,
     differences, plain_name,
     program::Program,
-    project::{Installation, Limits, Project},
+    project::{Limits, Project},
     translate::{Options, Translation, translate},
 };
 use holdfast_config::workload::{compose::data_path, message::from_wire};
@@ -29,8 +26,6 @@ use holdfast_proto::v1::{NodeState, Role};
 use std::path::{Path, PathBuf};
 
 const USUAL_COPIES: u32 = 3;
-/// Only the client reads the installed files. It gives the containers copies with the right modes.
-const INSTALLED_MODE: u32 = 0o600;
 
 pub struct Draft {
     spec: WorkloadSpec,
@@ -171,6 +166,8 @@ impl Draft {
         self.request.name = Some(site.project.clone());
         let config = self.request.read(&program).await.map_err(invalid)?;
         let mut options = Options {
+            as_compose: args.as_compose
+                || earlier.as_ref().map_or(site.knows_as_compose, |earlier| earlier.as_compose),
             allow_engine_socket: self.allow_engine_socket,
             addresses: self.spec.addresses.iter().map(|address| address.ip).collect(),
             data_path: self.spec.data_directory().unwrap_or_default().to_owned(),
@@ -315,39 +312,20 @@ impl Draft {
     }
 
     fn into_spec(self, translation: Translation, project_file: FileSource) -> WorkloadSpec {
-        let Self { mut spec, request, allow_engine_socket, .. } = self;
-        let installation = Installation::of(&spec.name);
-        let installed =
-            translation.installed.into_iter().map(|(path, source)| (installation.file(&path), source));
-        for (path, source) in installed.chain([(installation.project(), project_file)]) {
-            spec.files.insert(
-                path.display().to_string(),
-                FileSpec { mode: Some(INSTALLED_MODE), ..FileSpec::new(source) },
-            );
-        }
-        for (name, (number, protocol)) in translation.ports {
-            spec.port_protocols.extend((protocol != PortProtocol::Tcp).then(|| (name.clone(), protocol)));
-            spec.ports.insert(name, number);
-        }
+        let Self { spec, request, allow_engine_socket, .. } = self;
         let relative = |paths: &[PathBuf]| -> Vec<String> {
             paths
                 .iter()
                 .map(|path| path.strip_prefix(request.directory()).unwrap_or(path).display().to_string())
                 .collect()
         };
-        let project = translation.project;
-        spec.driver = Driver::Compose(Box::new(ComposeSpec {
-            source: ComposeSource {
-                files: relative(&request.files),
-                env_files: relative(&request.env_files),
-                profiles: request.profiles.clone(),
-                allow_engine_socket,
-            },
-            images: project.services.into_iter().map(|(name, service)| (name, service.image)).collect(),
-            host_paths: project.host_paths.into_iter().collect(),
-            external_networks: translation.external_networks.into_iter().collect(),
-        }));
-        spec
+        let source = ComposeSource {
+            files: relative(&request.files),
+            env_files: relative(&request.env_files),
+            profiles: request.profiles.clone(),
+            allow_engine_socket,
+        };
+        spec::complete(spec, source, translation, project_file)
     }
 }
 

@@ -9,6 +9,7 @@ mod images;
 mod imports;
 mod mismatch;
 pub(super) mod show;
+mod spec;
 mod stored;
 
 use crate::{client::CliClient, error::CliError};
@@ -56,6 +57,9 @@ pub struct ComposeArgs {
     /// Let services mount the engine's socket, although what they start through it could run on two hosts
     #[arg(long)]
     pub allow_engine_socket: bool,
+    /// Give a project of release 0.3 the names, mounts and restart rules that Compose would; this restarts it
+    #[arg(long)]
+    pub as_compose: bool,
     /// Record the newest image for each tag, instead of keeping the recorded one
     #[arg(long)]
     pub pull: bool,
@@ -80,6 +84,7 @@ impl ComposeArgs {
         if compose_files.is_empty()
             && *self
                 != (Self {
+                    as_compose: self.as_compose,
                     pull: self.pull,
                     replace_data: self.replace_data,
                     keep_data: self.keep_data,
