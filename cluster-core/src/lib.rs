@@ -16,6 +16,7 @@ pub mod diagnosis;
 pub mod driver;
 pub mod fencing;
 pub mod founding;
+pub mod group;
 pub mod health;
 pub mod host;
 pub mod ids;

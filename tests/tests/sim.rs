@@ -110,6 +110,12 @@ fn a_service_on_a_volume_keeps_its_flushes_and_recovers() {
 }
 
 #[test]
+fn a_group_keeps_its_flushes_and_comes_together_again() {
+    let outcome = run(1, &Options { volume: true, group: true, ..Options::default() });
+    assert_eq!(outcome.violation, None, "cargo sim --group --seed 1");
+}
+
+#[test]
 fn a_flush_that_no_other_copy_has_is_found() {
     let options = Options { volume: true, put_back: Break::UnconfirmedFlushes, ..Options::default() };
     assert!(first_broken(1..40, &options, |violation| violation.promise == "no flush is lost").is_some());

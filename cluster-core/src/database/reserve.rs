@@ -6,9 +6,16 @@ use crate::{ids::NodeId, recovery::places::fulfils};
 /// A primary and a confirming standby.
 pub const PROTECTED_WITH: usize = 2;
 
-impl Database<'_> {
-    /// Empty if no host is in reserve.
+impl<'l> Database<'l> {
+    /// Empty if no host is in reserve. A member of a group without a condition of its own has that of its group.
     fn reserve_condition(&self) -> &str {
+        let volume = self.volume();
+        let own = self.own_reserve_condition();
+        let pattern = volume.filter(|_| own.is_empty()).and_then(|volume| volume.pattern());
+        pattern.map_or(own, |pattern| pattern.own_reserve_condition())
+    }
+
+    fn own_reserve_condition(&self) -> &'l str {
         let service = self.volume().and_then(|volume| volume.service());
         &service.unwrap_or(self.workload).spec.placement.reserve
     }

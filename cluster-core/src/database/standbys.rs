@@ -26,6 +26,7 @@ struct Drawbacks {
     is_not_switched_to: bool,
     is_to_end: bool,
     is_impaired: bool,
+    is_apart_from_group: bool,
     reservations: Reservations,
     delays_commits: bool,
     performance: Performance,
@@ -80,6 +81,11 @@ impl Database<'_> {
             && self.ledger.is_back(node)
             && !self.is_stalled(node)
             && !self.roles.rebuilds.contains_key(&node)
+    }
+
+    /// Whether a planned switch to this standby would work, and would last.
+    pub(crate) fn can_switch_to(&self, node: NodeId) -> bool {
+        self.is_current(node) && !self.is_impaired(node) && !self.is_to_end(node)
     }
 
     /// The standby that is best for confirming commits.
@@ -140,6 +146,7 @@ impl Database<'_> {
             is_not_switched_to: self.roles.switch.is_none_or(|switch| switch.to != node),
             is_to_end: self.is_to_end(node),
             is_impaired: self.is_impaired(node),
+            is_apart_from_group: self.volume().is_some_and(|volume| volume.is_apart_from_successor(node)),
             reservations: self.reservations(node),
             delays_commits: standby.receive_lag_ms.is_some_and(|lag_ms| lag_ms > 0),
             performance: self.performance(node),

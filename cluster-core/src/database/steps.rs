@@ -227,8 +227,13 @@ impl Database<'_> {
                 self.best_next_primary().filter(|to| self.is_to_end(primary.node) && !self.is_to_end(*to))?;
             // A server that is to restart for a new setting does so after all standbys.
             let is_last = self.nodes().all(|node| node == primary.node || !self.is_to_end(node));
-            let must_leave =
-                self.ledger.nodes.get(&primary.node).is_some_and(|node| node.scheduling.is_drained());
+            let host = self.ledger.nodes.get(&primary.node);
+            let must_leave = host.is_some_and(|node| node.scheduling.is_drained());
+            // A follower could start nowhere but on the host of its group, so it leaves together with the group.
+            let follows_group = self.volume().is_some_and(|volume| volume.followed_group().is_some());
+            if must_leave && follows_group && host.is_some_and(|node| !node.stops) {
+                return None;
+            }
             return (is_last || must_leave).then_some(now(RoleChange::SwitchOrdered { to: Some(to) }));
         };
         let is_ready = self.spec.lose == Lose::Seconds || self.roles.confirming == Confirming::Standby(to);

@@ -83,6 +83,7 @@ impl Ledger {
             self.audit(&entry, caller, &reply);
         }
         self.remember_reply(command, entry.id, &reply);
+        self.regroup_after(&command.body);
         self.record_arrivals(&entry);
         if !had_deadlines && self.has(Feature::ServingDeadlines) {
             self.adopt_interruptions(&entry);

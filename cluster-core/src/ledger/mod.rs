@@ -20,6 +20,7 @@ mod exports;
 mod failures;
 mod feature;
 mod files;
+mod groups;
 mod instances;
 mod jobs;
 mod leaderless;
@@ -84,6 +85,7 @@ pub use files::{
     placeholders::{Piece, pieces},
     state::*,
 };
+pub use groups::Groups;
 pub use instances::report::*;
 pub use jobs::state::*;
 pub use leaderless::{LEADERLESS_FROM, LeaderlessSpan};

@@ -2,7 +2,7 @@
 //! these rules.
 
 use super::{
-    Kind, Ledger, Rejection, RejectionReason, WorkloadSpec,
+    Feature, Kind, Ledger, Rejection, RejectionReason, WorkloadSpec,
     apply::reject,
     validate::{Checked, ensure},
 };
@@ -77,9 +77,9 @@ impl<'l> Planned<'l> {
         }
         let Some(other) = &placement.with else { return Ok(()) };
         let partner = self.named(spec, "placement.with", other)?;
-        ensure(spec.runs_once() && spec.data_directory().is_none(), || {
-            relations::CANNOT_FOLLOW.with(&[name])
-        })?;
+        let data_can_follow = spec.data_directory().is_none()
+            || (spec.storage.has_volume() && self.ledger.has(Feature::Groups));
+        ensure(spec.runs_once() && data_can_follow, || relations::CANNOT_FOLLOW.with(&[name]))?;
         ensure(partner.kind == Kind::Singleton || partner.storage.has_servers(), || {
             relations::CANNOT_LEAD.with(&[name, other])
         })?;

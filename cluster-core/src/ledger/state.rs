@@ -140,6 +140,9 @@ pub struct Ledger {
     /// From feature level 5 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub profile_changes: ProfileChanges,
+    /// From feature level 5 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub groups: super::Groups,
 }
 
 /// One use of `raft recover`, for nodes that come back with the cluster id from before it.

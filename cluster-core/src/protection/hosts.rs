@@ -3,6 +3,7 @@
 use super::{Standing, Survey};
 use crate::{
     database::{Database, volume::Volume},
+    group::{Group, copies_of},
     ids::NodeId,
     ledger::{Concern, Confirming, Ledger, Node, NodeState, Role, Workload},
     recovery::{
@@ -49,6 +50,8 @@ enum Cause {
     /// Placement excludes no host for what all hosts lack, or for a prediction. But the start would fail.
     Obstacle,
     NoCopy,
+    /// The rest of its group has a copy there.
+    NoCopyForGroup,
     Reserve,
     CopyBehind,
     CopyImpaired,
@@ -69,7 +72,9 @@ impl<'w> Exclusion<'w> {
         match self.cause {
             Cause::NoCopy | Cause::Reserve => Remedy::Nothing,
             Cause::ReplicaFailed => Remedy::Return,
-            Cause::Obstacle | Cause::CopyBehind | Cause::CopyImpaired => Remedy::Repair,
+            Cause::Obstacle | Cause::NoCopyForGroup | Cause::CopyBehind | Cause::CopyImpaired => {
+                Remedy::Repair
+            }
             Cause::Placement(reason) => match reason {
                 R::Unexamined | R::OtherUnexamined | R::Preparing | R::Busy => Remedy::Time,
                 R::Draining | R::Maintenance => Remedy::EndOfDrain,
@@ -116,10 +121,7 @@ impl Survey<'_> {
 
     /// The servers that replicate the workload's data.
     pub(super) fn copies<'w>(&'w self, workload: &'w Workload) -> Option<Database<'w>> {
-        if workload.spec.storage.has_volume() {
-            return Volume::of_service(self.ledger, &workload.spec.name).map(|volume| volume.copies);
-        }
-        Database::of(self.ledger, workload)
+        copies_of(self.ledger, workload)
     }
 
     pub(super) fn confirming(&self, workload: &Workload) -> Option<NodeId> {
@@ -181,7 +183,7 @@ impl Survey<'_> {
         let text = match cause {
             Cause::Placement(reason) => describe(self.ledger, workload, &self.loads, id, node, reason),
             Cause::Obstacle => reported_problem(workload, node).cloned().unwrap_or_default(),
-            Cause::NoCopy => protection::NO_COPY.text(),
+            Cause::NoCopy | Cause::NoCopyForGroup => protection::NO_COPY.text(),
             Cause::Reserve => protection::RESERVE.text(),
             Cause::CopyBehind => protection::COPY_BEHIND.text(),
             Cause::CopyImpaired => protection::COPY_IMPAIRED.text(),
@@ -204,10 +206,13 @@ impl Survey<'_> {
             return Some(Cause::Placement(Reason::Require));
         }
         let copies = self.copies(workload);
-        if self.stays_with_directory(workload)
-            || copies.is_some_and(|copies| !copies.workload.has_copy_on(id))
-        {
+        if self.stays_with_directory(workload) {
             return Some(Cause::NoCopy);
+        }
+        if copies.is_some_and(|copies| !copies.workload.has_copy_on(id)) {
+            let pattern = Group::of(self.ledger, &workload.spec.name).and_then(|group| group.pattern());
+            let is_needed = pattern.is_some_and(|pattern| pattern.workload.has_copy_on(id));
+            return Some(if is_needed { Cause::NoCopyForGroup } else { Cause::NoCopy });
         }
         if copies.is_some_and(|copies| copies.is_reserve(id)) {
             return Some(Cause::Reserve);

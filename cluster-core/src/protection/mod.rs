@@ -6,6 +6,7 @@
 //! the results.
 
 mod allowed;
+mod groups;
 mod hosts;
 pub mod messages;
 pub mod moves;

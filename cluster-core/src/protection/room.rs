@@ -152,7 +152,8 @@ impl<'l> Survey<'l> {
         let ledger = self.ledger;
         let has_room = |id: &NodeId| self.has_room(*id, takeover.taken_with(workload, *id));
         if let Some(partner) = partner(ledger, workload) {
-            return takeover.next_hosts.get(partner.spec.name.as_str()).copied().filter(has_room);
+            let next = takeover.next_hosts.get(partner.spec.name.as_str()).copied();
+            return next.or_else(|| self.successor_of_data(workload, partner)).filter(has_room);
         }
         let is_suitable =
             |id: &NodeId| *id != lost && has_room(id) && self.counted_exclusion(workload, *id).is_none();

@@ -22,9 +22,9 @@ use std::collections::BTreeSet;
 const HOSTS_EXPLAINED: usize = 8;
 
 /// The error is the verdict.
-type Check<T = ()> = Result<T, Protection>;
+pub(super) type Check<T = ()> = Result<T, Protection>;
 
-fn verdict(state: State, reporting: Reporting, reason: Text) -> Protection {
+pub(super) fn verdict(state: State, reporting: Reporting, reason: Text) -> Protection {
     Protection { state, successors: Vec::new(), reasons: vec![reason], reporting }
 }
 
@@ -42,7 +42,8 @@ impl Survey<'_> {
         let outcome = self
             .check_choices(workload)
             .and_then(|()| self.check_partner(workload))
-            .and_then(|()| self.check_risks(workload));
+            .and_then(|()| self.check_risks(workload))
+            .and_then(|successors| self.check_group(workload, successors));
         match (outcome, self.accepted_limit(workload)) {
             (Err(verdict), _) => verdict,
             (Ok(successors), Some(limit)) => Protection { successors, ..chosen(limit) },
@@ -56,7 +57,7 @@ impl Survey<'_> {
     }
 
     /// Whether the workload is meant to fail over.
-    fn check_choices(&self, workload: &Workload) -> Check {
+    pub(super) fn check_choices(&self, workload: &Workload) -> Check {
         let needless = |reason: Template<0>| verdict(State::None, Reporting::Needless, reason.text());
         let has_one_copy = self.copies(workload).is_some_and(|copies| copies.workload.spec.replicas < 2);
         Err(match workload.spec.kind {
@@ -80,7 +81,14 @@ impl Survey<'_> {
     /// A workload with `placement.with` is no safer than its partners.
     fn check_partner(&self, workload: &Workload) -> Check {
         for partner in self.with_partners(workload).skip(1) {
-            if let Err(theirs) = self.check_choices(partner).and_then(|()| self.check_risks(partner)) {
+            let checked = match self.copies(partner).filter(|_| workload.spec.storage.has_volume()) {
+                // It needs only the data of a partner that is stopped or down.
+                Some(copies) if partner.desired() == 0 || self.hosts_of(partner).next().is_none() => {
+                    self.check_copies(partner, &copies)
+                }
+                _ => self.check_choices(partner).and_then(|()| self.check_risks(partner).map(drop)),
+            };
+            if let Err(theirs) = checked {
                 let reporting =
                     if theirs.reporting == Reporting::Own { Reporting::Elsewhere } else { theirs.reporting };
                 let mut found =
@@ -95,7 +103,8 @@ impl Survey<'_> {
     /// A follower's successors don't help if its partner goes to another host.
     fn check_next_host_of_partner(&self, workload: &Workload, lost: NodeId) -> Check {
         if let Some(anchor) = self.with_partners(workload).skip(1).last()
-            && let Some(next) = self.next_host(anchor, lost)
+            && let Some(next) =
+                self.next_host(anchor, lost).or_else(|| self.successor_of_data(workload, anchor))
             && let Some(exclusion) =
                 self.exclusion(workload, next).filter(|found| found.remedy() >= Remedy::Repair)
         {
@@ -107,7 +116,12 @@ impl Survey<'_> {
         Ok(())
     }
 
-    fn check_risks(&self, workload: &Workload) -> Check<Vec<NodeId>> {
+    /// Where a follower with a volume would go, although the leader of its group doesn't run.
+    pub(super) fn successor_of_data(&self, follower: &Workload, leader: &Workload) -> Option<NodeId> {
+        self.confirming(leader).filter(|_| follower.spec.storage.has_volume())
+    }
+
+    pub(super) fn check_risks(&self, workload: &Workload) -> Check<Vec<NodeId>> {
         let hosts: BTreeSet<NodeId> = self.hosts_of(workload).collect();
         let has_failed = workload.slots.values().any(|slot| slot.failure.is_some() || slot.lost.is_some());
         if has_failed && workload.placed().all(|placed| placed.state != InstanceState::Running) {

@@ -35,7 +35,7 @@ impl Round<'_, '_> {
         workload.interrupted_addresses().any(has_failed)
             && !spec.shares_addresses()
             && (spec.recovery.migrate || spec.storage.has_servers())
-            && spec.placement.with.is_none()
+            && super::relations::lead(ledger, workload).is_none()
             && workload.slots.values().all(|slot| slot.moving.is_none())
             && ledger.cluster_stop.is_none()
             && !ledger.maintenance.covers(&spec.name)

@@ -145,9 +145,7 @@ impl Round<'_, '_> {
         if !ledger.nodes.get(&placement.node).is_some_and(|node| node.scheduling.is_drained()) {
             return false;
         }
-        if relations::partner(ledger, workload).and_then(|partner| relations::host_of(ledger, partner))
-            == Some(placement.node)
-        {
+        if relations::lead(ledger, workload).is_some_and(|lead| lead.host == Some(placement.node)) {
             return true;
         }
         let is_leaving = |other: &Workload| {

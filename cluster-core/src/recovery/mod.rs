@@ -16,6 +16,7 @@ pub mod circuit_breaker;
 mod databases;
 mod deadlines;
 mod evictions;
+mod groups;
 #[cfg(test)]
 pub(crate) mod harness;
 mod jobs;
@@ -325,6 +326,7 @@ impl Recovery {
         round.advance_cluster_stop();
         round.decide_databases();
         round.decide_volumes();
+        round.decide_groups();
         round.decide_addresses();
         round.open_node_failures();
         round.decide_updates();

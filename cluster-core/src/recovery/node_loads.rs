@@ -306,10 +306,10 @@ impl NodeLoads {
         id: NodeId,
         node: &Node,
     ) -> Option<Reason> {
-        let is_elsewhere = |partner| relations::host_of(ledger, partner) != Some(id);
+        let is_elsewhere = |lead: relations::Lead<'_>| lead.host != Some(id);
         match self.why_unfit_alone(ledger, workload, id, node) {
             lasting @ Some(Reason::Unable | Reason::Require) => lasting,
-            _ if relations::partner(ledger, workload).is_some_and(is_elsewhere) => Some(Reason::With),
+            _ if relations::lead(ledger, workload).is_some_and(is_elsewhere) => Some(Reason::With),
             other => other,
         }
     }

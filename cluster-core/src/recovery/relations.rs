@@ -3,6 +3,7 @@
 use super::{obstacles, placement::needs, places::fulfils};
 use crate::{
     database::{Database, volume::Volume},
+    group::Group,
     ids::NodeId,
     ledger::{InstanceState, Kind, Ledger, Mark, Node, Placement, Slot, Workload},
     text::{
@@ -15,10 +16,48 @@ fn existing<'l>(ledger: &'l Ledger, name: &str) -> Option<&'l Workload> {
     ledger.workloads.get(name).filter(|workload| !workload.deleted)
 }
 
-/// The workload that `placement.with` names.
+/// The workload that `placement.with` names, or else the leader of its group.
 #[must_use]
 pub fn partner<'l>(ledger: &'l Ledger, workload: &Workload) -> Option<&'l Workload> {
-    existing(ledger, workload.spec.placement.with.as_ref()?)
+    let name = &workload.spec.name;
+    let leader = || Group::of(ledger, name).filter(|group| !group.is_led_by(name)).map(|group| group.leader);
+    ledger.named_partner(workload).or_else(leader)
+}
+
+/// The workload that decides where a follower runs.
+#[derive(Clone, Copy, Debug)]
+pub struct Lead<'l> {
+    pub partner: &'l Workload,
+    /// `None` while it has no host.
+    pub host: Option<NodeId>,
+}
+
+/// `None` if the workload may run on any host.
+#[must_use]
+pub fn lead<'l>(ledger: &'l Ledger, workload: &Workload) -> Option<Lead<'l>> {
+    let partner = partner(ledger, workload)?;
+    if !workload.spec.storage.has_volume() {
+        return Some(Lead { partner, host: host_of(ledger, partner) });
+    }
+    let group = Volume::of_service(ledger, &workload.spec.name)?.followed_group()?;
+    Some(Lead { partner: group.leader, host: group.host() })
+}
+
+/// The volumes of its group whose files a follower may use: that of its partner, and those of the members in `after`.
+fn volumes_in_use<'l>(ledger: &'l Ledger, workload: &'l Workload) -> impl Iterator<Item = Volume<'l>> {
+    let members = ledger.groups.members_with(&workload.spec.name);
+    let named = workload.spec.predecessors().filter(|name| members.iter().any(|member| member == name));
+    let is_served = |volume: &Volume<'_>| {
+        volume.is_adopted() && volume.service().is_some_and(|service| service.spec.storage.has_volume())
+    };
+    named.filter_map(|name| Volume::of_service(ledger, name)).filter(is_served)
+}
+
+/// The member whose volume a follower waits for. It would otherwise find the host's own, older files in that place.
+#[must_use]
+pub fn with_unmounted_volume<'l>(ledger: &'l Ledger, workload: &'l Workload) -> Option<&'l Workload> {
+    let host = lead(ledger, workload)?.host?;
+    volumes_in_use(ledger, workload).find(|volume| !volume.is_mounted_on(host))?.service()
 }
 
 /// The host of a singleton, or that of a database's primary.
@@ -34,11 +73,12 @@ pub fn host_of(ledger: &Ledger, partner: &Workload) -> Option<NodeId> {
 
 /// The workload for which the start of this slot waits. `after` never delays a recovery or a move.
 #[must_use]
-pub fn awaited_by_start<'l>(ledger: &'l Ledger, workload: &Workload, slot: &Slot) -> Option<&'l Workload> {
+pub fn awaited_by_start<'l>(ledger: &'l Ledger, workload: &'l Workload, slot: &Slot) -> Option<&'l Workload> {
     let is_ordered = slot.last == InstanceState::Pending && slot.failure.is_none() && slot.lost.is_none();
     let mut earlier = workload.spec.after.iter().filter_map(|name| existing(ledger, name));
     let unready = earlier.find(|other| is_ordered && !is_ready(ledger, other));
-    unready.or_else(|| partner(ledger, workload).filter(|partner| host_of(ledger, partner).is_none()))
+    let without_host = || lead(ledger, workload).filter(|lead| lead.host.is_none()).map(|lead| lead.partner);
+    unready.or_else(without_host).or_else(|| with_unmounted_volume(ledger, workload))
 }
 
 /// Says that an instance waits for the workload `awaited`, and whether that is in maintenance.
@@ -79,8 +119,8 @@ pub fn successors<'l>(ledger: &'l Ledger, name: &'l str) -> impl Iterator<Item =
 /// The rule that this instance breaks where it runs.
 #[must_use]
 pub fn why_misplaced(ledger: &Ledger, workload: &Workload, placement: &Placement) -> Option<Text> {
-    if let Some(partner) = partner(ledger, workload)
-        && host_of(ledger, partner).is_some_and(|host| host != placement.node)
+    if let Some(Lead { partner, host: Some(host) }) = lead(ledger, workload)
+        && host != placement.node
     {
         return Some(relations::MUST_BE_WITH.with(&[&partner.spec.name]));
     }
@@ -98,13 +138,28 @@ pub fn why_misplaced(ledger: &Ledger, workload: &Workload, placement: &Placement
 
 /// Whether the volume of its partner is being unmounted. The instance may use it, so it stops with the partner.
 pub(super) fn loses_volume(ledger: &Ledger, workload: &Workload, placement: &Placement) -> bool {
-    let volume = partner(ledger, workload).and_then(|partner| Volume::of_service(ledger, &partner.spec.name));
+    let leaves_host = |volume: Volume<'_>| {
+        let was_here = volume.copies.roles.primary.as_ref().is_some_and(|last| last.node == placement.node);
+        was_here && !volume.stays_mounted_for(placement)
+    };
+    if volumes_in_use(ledger, workload).any(leaves_host) {
+        return true;
+    }
+    // A follower with a volume keeps running on another host until its own data can move.
+    let partner = ledger.named_partner(workload).filter(|_| !workload.spec.storage.has_volume());
+    let volume = partner.and_then(|partner| Volume::of_service(ledger, &partner.spec.name));
     volume.is_some_and(|volume| volume.is_adopted() && !volume.stays_mounted_for(placement))
 }
 
-/// Whether a workload that must follow its partner couldn't run on this node.
+/// Whether a workload that must follow its partner couldn't run on this node, or not without a switch of its volume.
 pub(super) fn would_be_stranded(ledger: &Ledger, follower: &Workload, id: NodeId, node: &Node) -> bool {
-    !fulfils(&follower.spec.placement.require, node)
-        || needs(&follower.spec).iter().any(|need| node.profile.lacks.contains_key(need))
-        || obstacles::missing(ledger, follower, id).is_some()
+    let lacks_data = follower.spec.storage.has_volume()
+        && Group::of(ledger, &follower.spec.name).is_some_and(|group| !group.has_data_ready_on(id));
+    lacks_data || lacks_what_it_needs(ledger, follower, id, node)
+}
+
+pub(crate) fn lacks_what_it_needs(ledger: &Ledger, workload: &Workload, id: NodeId, node: &Node) -> bool {
+    !fulfils(&workload.spec.placement.require, node)
+        || needs(&workload.spec).iter().any(|need| node.profile.lacks.contains_key(need))
+        || obstacles::missing(ledger, workload, id).is_some()
 }

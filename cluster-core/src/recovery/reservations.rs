@@ -3,6 +3,7 @@
 //! These findings are predictions, and may be wrong or outdated. So they only order the hosts, and exclude none.
 
 use crate::{
+    group::Group,
     ids::NodeId,
     ledger::{Concern, Ledger, Node},
     text::Text,
@@ -13,7 +14,7 @@ use crate::{
 pub struct Reservations {
     pub would_fail: bool,
     pub would_downgrade: bool,
-    /// One of the above applies to a workload that follows this one by `placement.with`.
+    /// One of the above applies to a workload that follows this one, or a member of its group couldn't follow at all.
     pub harms_follower: bool,
 }
 
@@ -22,9 +23,12 @@ impl Reservations {
     pub fn of(ledger: &Ledger, workload: &str, id: NodeId) -> Self {
         let Some(node) = ledger.nodes.get(&id) else { return Self::default() };
         let has = |name: &str, concern| node.observations(name).iter().any(|one| one.concern == concern);
+        let group = Group::of(ledger, workload);
         let follows = |name: &str| {
+            let is_member =
+                name != workload && group.is_some_and(|group| group.names.iter().any(|one| one == name));
             ledger.workloads.get(name).is_some_and(|other| {
-                other.spec.placement.with.as_deref() == Some(workload) && other.desired() > 0
+                (is_member || other.spec.placement.with.as_deref() == Some(workload)) && other.desired() > 0
             })
         };
         let mut observed = node.examination.iter().flat_map(|found| found.observations.keys());
@@ -35,9 +39,10 @@ impl Reservations {
         Self {
             would_fail: has(workload, Concern::StartProblem) || cant_move_address,
             would_downgrade: has(workload, Concern::Downgrade),
-            harms_follower: observed.any(|name| {
-                (has(name, Concern::StartProblem) || has(name, Concern::Downgrade)) && follows(name)
-            }),
+            harms_follower: group.is_some_and(|group| group.leaves_member_behind(workload, id))
+                || observed.any(|name| {
+                    (has(name, Concern::StartProblem) || has(name, Concern::Downgrade)) && follows(name)
+                }),
         }
     }
 }

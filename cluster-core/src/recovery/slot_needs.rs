@@ -176,8 +176,11 @@ pub fn need(ledger: &Ledger, workload: &Workload, index: u32) -> Need {
     if ledger.maintenance.covers(&workload.spec.name) {
         return maintenance::restrict(ledger, workload, slot, need);
     }
-    let awaited =
-        if need == Need::Place { relations::awaited_by_start(ledger, workload, slot) } else { None };
+    let awaited = match need {
+        Need::Place => relations::awaited_by_start(ledger, workload, slot),
+        Need::Restore | Need::Retry { .. } => relations::with_unmounted_volume(ledger, workload),
+        _ => None,
+    };
     awaited.map_or(need, |other| Need::AwaitWorkload(other.spec.name.clone()))
 }
 

@@ -25,7 +25,8 @@ impl Round<'_, '_> {
 /// A standby whose node has the ports and resources that the service doesn't get on the primary's node.
 fn standby_with_room(volume: &Volume<'_>) -> Option<NodeId> {
     let ledger = volume.copies.ledger;
-    let service = volume.service().filter(|service| slot_needs::need(ledger, service, 0).is_placement())?;
+    let service = volume.service().filter(|_| volume.moves_for_its_service());
+    let service = service.filter(|service| slot_needs::need(ledger, service, 0).is_placement())?;
     let primary = volume.copies.leading()?.0.node;
     let why_unfit = NodeLoads::of(ledger).why_unfit(ledger, service, primary, ledger.nodes.get(&primary)?)?;
     let best = volume.switch_targets(None).min_by_key(|node| volume.copies.reservations(*node));

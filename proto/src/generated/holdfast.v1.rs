@@ -460,6 +460,9 @@ pub struct Workload {
     /// The whole cluster is stopped, so the workload can't start before StartCluster.
     #[prost(bool, tag = "27")]
     pub cluster_stopped: bool,
+    /// The workloads that move together with this one, the leader first. Empty unless a follower has a volume.
+    #[prost(string, repeated, tag = "28")]
+    pub group: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// What would happen to a workload if one of its hosts were lost now.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -49,6 +49,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
             "--partitions" => is_of_partitions = true,
             "--sites" => options.sites = true,
             "--volume" => options.volume = true,
+            "--group" => options.group = true,
             "--database" => options.database = true,
             "--profiles" => options.profiles = true,
             "--trace" => options.trace = true,
@@ -59,7 +60,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
         options.put_back = name.parse::<Break>()?;
     }
     options.database |= matches!(options.put_back, Break::NoCopyIds | Break::UnguardedPrimary);
-    options.volume |= options.put_back == Break::UnconfirmedFlushes;
+    options.volume |= options.group || options.put_back == Break::UnconfirmedFlushes;
     options.profiles |= options.put_back == Break::PromiseByFirstProfile;
     if seeds.is_empty() {
         return Err(format!("no seed was given\n{USAGE}"));
@@ -88,10 +89,11 @@ fn run_seeds(arguments: &Arguments) -> Vec<Outcome> {
                     if let Some(violation) = &outcome.violation {
                         let database = if arguments.options.database { " --database" } else { "" };
                         let volume = if arguments.options.volume { " --volume" } else { "" };
+                        let group = if arguments.options.group { " --group" } else { "" };
                         let sites = if arguments.options.sites { " --sites" } else { "" };
                         let profiles = if arguments.options.profiles { " --profiles" } else { "" };
                         println!(
-                            "cargo sim{database}{volume}{sites}{profiles} --seed {seed}   # {violation}"
+                            "cargo sim{database}{volume}{group}{sites}{profiles} --seed {seed}   # {violation}"
                         );
                     }
                     outcomes.lock().expect("no thread panics while it holds the lock").push(outcome);

@@ -188,7 +188,7 @@ pub struct Env<'a> {
     pub rng: &'a mut Rng,
     pub disk: &'a mut Disk,
     pub slow_disk: bool,
-    pub is_volume_mounted: bool,
+    pub are_volumes_mounted: [bool; super::volume::SERVICES.len()],
     pub out: &'a mut Vec<Out>,
     pub put_back: Break,
     /// Real voters ask for pre-votes. Without them, a voter that hears no leader raises its term, which causes further

@@ -225,7 +225,7 @@ impl World {
         for instance in guards {
             self.guard_ends(id, instance, ran(Cause::GuardLost));
         }
-        self.volume.lose_cache(id, &mut self.rng);
+        self.volumes.iter_mut().for_each(|volume| volume.lose_cache(id, &mut self.rng));
     }
 
     /// Ends the agent's process. Log entries that weren't synced survive in the page cache: all of them, some, or none.

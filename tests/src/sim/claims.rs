@@ -49,7 +49,9 @@ impl World {
     fn answers_clients(&self, name: &str) -> bool {
         match name {
             crate::database::NAME => self.now.since(self.database.confirmed_at) < OBSERVE_EVERY,
-            volume::SERVICE => self.now.since(self.volume.flushed_at) < OBSERVE_EVERY,
+            _ if let Some(which) = volume::position(name) => {
+                self.now.since(self.volumes[which].flushed_at) < OBSERVE_EVERY
+            }
             _ => {
                 let mut guards = self.hosts.values().flat_map(|host| host.guards.values());
                 guards.any(|guard| guard.key.0 == name && guard.running && !guard.is_frozen)
@@ -93,8 +95,10 @@ impl World {
         self.switch_off(host);
         // The last answer of the lost host must not count.
         self.run_until(self.now + OBSERVE_EVERY);
-        if !self.reaches_within(FAILS_OVER_WITHIN, |world| world.answers_clients(name)) {
-            let what = format!("{name} gives no answer since n{} was switched off", host.0);
+        let followers = self.options.services_with_volumes().get(1..).unwrap_or_default();
+        let all_answer = |world: &Self| followers.iter().chain([&name]).all(|one| world.answers_clients(one));
+        if !self.reaches_within(FAILS_OVER_WITHIN, all_answer) {
+            let what = format!("{name} or a follower gives no answer since n{} was switched off", host.0);
             self.fail::<()>(Err(Violation { promise: "a protected workload fails over", what }));
         }
     }

@@ -107,7 +107,7 @@ impl World {
         if self.hangs_at_start == Some(guard.key.0.as_str()) {
             return;
         }
-        if guard.key.0 == volume::SERVICE && !self.volume.admit(id, instance) {
+        if volume::position(&guard.key.0).is_some_and(|which| !self.volumes[which].admit(id, instance)) {
             return self.guard_ends(id, instance, Ending::StartFailed("the volume isn't mounted".into()));
         }
         guard.running = true;
@@ -118,8 +118,8 @@ impl World {
         self.executes(id, instance);
         if key.0 == crate::database::NAME {
             self.database.start_server(id, instance);
-        } else if service_of_volume(&key.0).is_some() {
-            self.volume.start_server(id, instance);
+        } else if let Some(which) = service_of_volume(&key.0).and_then(volume::position) {
+            self.volumes[which].start_server(id, instance);
         }
         self.notify_agent(id, GuardNews::Started { instance });
     }
@@ -212,7 +212,7 @@ impl World {
     pub(super) fn guard_ends(&mut self, id: NodeId, instance: InstanceId, outcome: Ending) {
         let Some(guard) = self.host(id).guards.remove(&instance) else { return };
         self.database.remove_server(instance);
-        self.leave_volume(instance);
+        self.leave_volumes(instance);
         if guard.running {
             self.at_most_once.ended(&guard.key.0, instance);
             self.trace(|| {

@@ -129,6 +129,8 @@ pub struct Options {
     pub database: bool,
     /// The same for a service on a volume.
     pub volume: bool,
+    /// Two more services with volumes follow that one. Needs `volume`.
+    pub group: bool,
     /// The hosts are in three zones, as `sites` describes.
     pub sites: bool,
     /// Prints every event.
@@ -146,6 +148,7 @@ impl Default for Options {
             profiles: false,
             database: false,
             volume: false,
+            group: false,
             sites: false,
             trace: false,
             trouble: Duration::from_secs(40),

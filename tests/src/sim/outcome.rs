@@ -155,12 +155,11 @@ impl World {
                 self.now.since(self.database.confirmed_at),
             )?;
         }
-        if self.options.volume {
-            check::database_recovers(
-                &leader.ledger,
-                &volume_name(volume::SERVICE),
-                self.now.since(self.volume.flushed_at),
-            )?;
+        for (name, volume) in self.options.services_with_volumes().iter().zip(&self.volumes) {
+            check::database_recovers(&leader.ledger, &volume_name(name), self.now.since(volume.flushed_at))?;
+        }
+        if self.options.group {
+            check::group_is_together(&leader.ledger, volume::SERVICE)?;
         }
         self.check_profile()?;
         check::it_ends(&leader.ledger, observed, runs)?;

@@ -107,9 +107,13 @@ impl Runner {
                 };
             }
             Effect::Examine { instance, .. } => {
+                let volume = self
+                    .host
+                    .wanted_of(instance)
+                    .and_then(|wanted| super::volume::position(&wanted.spec.name));
                 let facts = StartFacts {
                     is_driver_examined: true,
-                    is_volume_mounted: env.is_volume_mounted,
+                    is_volume_mounted: volume.is_some_and(|which| env.are_volumes_mounted[which]),
                     ..StartFacts::default()
                 };
                 return Some(Event::Examined(instance, facts));

@@ -133,7 +133,7 @@ impl World {
     }
 
     fn pause_of_writes(&self) -> Duration {
-        self.now.since(self.database.confirmed_at.min(self.volume.flushed_at))
+        self.now.since(self.database.confirmed_at.min(self.volumes[0].flushed_at))
     }
 
     fn longest_pause_of_writes(&mut self, length: Duration) -> Duration {

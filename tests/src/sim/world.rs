@@ -96,7 +96,8 @@ pub(super) struct World {
     pub hosts: BTreeMap<NodeId, Host>,
     pub net: Net,
     pub database: DatabaseWorld,
-    pub volume: VolumeWorld,
+    /// In the order of `volume::SERVICES`.
+    pub volumes: [VolumeWorld; volume::SERVICES.len()],
     pub links: ServerLinks,
     pub stats: Stats,
     queue: BinaryHeap<Reverse<(Instant, u64)>>,
@@ -140,7 +141,9 @@ impl World {
     pub fn without_faults(seed: u64, options: Options, setup: Setup, rng: &mut Rng) -> Self {
         let Setup { votes, servers, strict } = setup;
         let mut specs = Vec::from_iter(options.database.then(|| crate::database::workload(servers, strict)));
-        specs.extend(options.volume.then(|| volume::workload(servers, strict)));
+        specs.extend(
+            options.services_with_volumes().iter().map(|name| volume::workload(name, servers, strict)),
+        );
         if specs.is_empty() {
             specs = genesis::services();
         }
@@ -153,7 +156,7 @@ impl World {
             hosts: BTreeMap::new(),
             net: Net::default(),
             database: DatabaseWorld::new(strict),
-            volume: VolumeWorld::new(),
+            volumes: core::array::from_fn(|_| VolumeWorld::new()),
             links: ServerLinks::default(),
             stats: Stats::default(),
             queue: BinaryHeap::new(),
@@ -295,7 +298,8 @@ impl World {
                     self.guard_ends(host, instance, ran(Cause::Deadline));
                 }
             }
-            Event::GuardStopped { instance, .. } if self.volume.ask_to_stop(instance) => {}
+            Event::GuardStopped { instance, .. }
+                if self.volumes.iter_mut().any(|volume| volume.ask_to_stop(instance)) => {}
             Event::GuardStopped { host, instance } => {
                 self.stop_server(instance);
                 self.guard_ends(host, instance, ran(Cause::Stopped));
@@ -353,7 +357,7 @@ impl World {
             rng: &mut self.rng,
             disk: &mut host.disk,
             slow_disk: host.slow_disk_until > now,
-            is_volume_mounted: self.volume.is_served_on(id),
+            are_volumes_mounted: self.volumes.each_ref().map(|volume| volume.is_served_on(id)),
             out,
             put_back,
             has_pre_votes: self.options.sites,
@@ -392,7 +396,9 @@ impl World {
                     let Some(agent) = &self.hosts[&id].agent else { continue };
                     let groups = &agent.raft.voters().groups;
                     let checked = self.confirmed.decided(id, (term, request), groups, &body);
+                    let placed = super::check::follower_starts_with_its_group(&agent.ledger, &body);
                     self.fail(checked);
+                    self.fail(placed);
                 }
                 Out::Applied { at, payload } => self.applied(id, at, &payload),
                 Out::Acknowledged { at } => self.acknowledged.acknowledge(at),

@@ -82,6 +82,11 @@ impl<'l> Volume<'l> {
         self.report_of(self.copies.primary()?.node)
     }
 
+    #[must_use]
+    pub fn has_primary_on(&self, node: NodeId) -> bool {
+        self.copies.primary().is_some_and(|primary| primary.node == node)
+    }
+
     /// What hosts record about it. `None` before its first primary.
     #[must_use]
     pub fn lineage(&self) -> Option<Lineage> {

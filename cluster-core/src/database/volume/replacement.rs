@@ -21,7 +21,7 @@ impl Volume<'_> {
     }
 
     /// The node of the slot that exists beyond `copies`, once it has one.
-    pub(super) fn new_host(&self) -> Option<NodeId> {
+    pub(crate) fn new_host(&self) -> Option<NodeId> {
         self.copies.workload.slots.get(&self.copies.roles.volume.extra_slot?)?.pinned
     }
 
@@ -41,22 +41,30 @@ impl Volume<'_> {
     }
 
     pub(in crate::database) fn leaves(&self, node: NodeId) -> bool {
-        self.is_excluded(node) || self.is_drained_of_protection(node)
+        self.is_excluded(node) || self.is_drained_of_protection(node) || self.is_away_from_group(node)
     }
 
     /// Whether a host without a copy could get one.
     pub(super) fn has_spare_host(&self) -> bool {
+        let may_have_copy = |id: &NodeId| !self.copies.is_reserve(*id) || self.copies.needs_reserve_copy();
+        self.has_spare_host_among(self.copies.ledger.nodes.keys().copied().filter(may_have_copy))
+    }
+
+    pub(crate) fn is_spare_host(&self, id: NodeId) -> bool {
+        self.has_spare_host_among([id].into_iter())
+    }
+
+    fn has_spare_host_among(&self, hosts: impl Iterator<Item = NodeId>) -> bool {
         let (ledger, servers) = (self.copies.ledger, self.copies.workload);
-        let is_free = |(id, node): &(&NodeId, &Node)| {
+        let is_free = |(id, node): &(NodeId, &Node)| {
             is_candidate(node)
                 && node.is_there()
-                && !servers.has_copy_on(**id)
-                && !self.is_unfit_for_service(**id)
-                && (!self.copies.is_reserve(**id) || self.copies.needs_reserve_copy())
+                && !servers.has_copy_on(*id)
+                && !self.is_unfit_for_service(*id)
         };
         let mut loads = None;
-        ledger.nodes.iter().filter(is_free).any(|(id, node)| {
-            loads.get_or_insert_with(|| NodeLoads::of(ledger)).why_unfit(ledger, servers, *id, node).is_none()
+        hosts.filter_map(|id| Some((id, ledger.nodes.get(&id)?))).filter(is_free).any(|(id, node)| {
+            loads.get_or_insert_with(|| NodeLoads::of(ledger)).why_unfit(ledger, servers, id, node).is_none()
         })
     }
 
@@ -111,8 +119,11 @@ impl Volume<'_> {
         let slots = &self.copies.workload.slots;
         let Some(extra) = self.copies.roles.volume.extra_slot else {
             // The usual wait applies to a drained host whose server has stopped already.
-            let is_due =
-                |node| self.is_excluded(node) || (self.leaves(node) && self.copies.server(node).is_some());
+            let is_due = |node| {
+                self.is_excluded(node)
+                    || self.is_away_from_group(node)
+                    || (self.leaves(node) && self.copies.server(node).is_some())
+            };
             let adds = self.copies.nodes().any(is_due) && self.may_add_copy() && self.has_spare_host();
             return adds.then_some(RoleChange::CopyAdded);
         };

@@ -2,6 +2,7 @@
 
 use super::Volume;
 use crate::{
+    group::Group,
     ids::NodeId,
     ledger::{DataPlace, InstanceState, MountState, Move, Placement, Workload},
     recovery::{
@@ -80,10 +81,25 @@ impl Volume<'_> {
         }
 
         let is_to_leave = node.is_some_and(|node| node.scheduling.is_drained())
-            || self.service_slot().is_some_and(|slot| slot.moving.is_some());
+            || self.service_slot().is_some_and(|slot| slot.moving.is_some())
+            || self
+                .followed_group()
+                .is_some_and(|group| group.host().is_some_and(|host| host != placement.node));
         // A switch that finds no standby must not hold up an update or a restart.
         let is_replaced = service.is_outdated(placement) || service.awaits_restart(placement);
         if is_to_leave && !is_replaced { Demand::Stay } else { Demand::Nothing }
+    }
+
+    /// Whether the service runs on this node, under Holdfast or as a unit of the host.
+    pub(crate) fn service_runs_on(&self, node: NodeId) -> bool {
+        self.service().is_some_and(|service| service.placed().any(|placed| placed.node == node))
+            || self.nodes_with_running_unit().contains(&node)
+    }
+
+    /// Whether a service that started on this node now would find the volume there.
+    pub(crate) fn is_mounted_on(&self, node: NodeId) -> bool {
+        self.copies.primary().is_some_and(|primary| primary.node == node && !primary.steps_down)
+            && self.report_of(node).is_some_and(|report| report.mount == MountState::Mounted)
     }
 
     /// Promotions and placements take their generations from one counter, so a later promotion means another mount.
@@ -101,6 +117,9 @@ impl Volume<'_> {
         let (service, slot) =
             self.service().zip(self.service_slot()).filter(|_| !self.copies.is_in_maintenance())?;
         let from = self.copies.leading()?.0.node;
+        if let Some(group) = self.followed_group() {
+            return self.switch_targets(Some(group.host().filter(|host| *host != from)?)).next();
+        }
         let import = self
             .copies
             .roles
@@ -111,18 +130,27 @@ impl Volume<'_> {
         let order = slot.moving.filter(|order| order.from == from).or(import);
         let gave_up =
             slot.last == InstanceState::Failed && slot.avoid == Some(from) && service.spec.recovery.migrate;
-        let is_stuck =
-            slot.placement.is_none() && service.desired() > 0 && (gave_up || self.copies.is_impaired(from));
+        let is_stuck = self.moves_for_its_service()
+            && slot.placement.is_none()
+            && service.desired() > 0
+            && (gave_up || self.copies.is_impaired(from));
         let is_given_back_elsewhere = !service.spec.storage.has_volume() && self.is_unfit_for_service(from);
         let must_leave = self.is_excluded(from) || self.is_damaged(from);
         if order.is_none() && !is_stuck && !is_given_back_elsewhere && !must_leave {
             return None;
         }
         let chosen = order.and_then(|order| order.to);
-        let targets = self.switch_targets(chosen);
+        let group = Group::of(self.copies.ledger, self.service_name)
+            .filter(|group| group.is_led_by(self.service_name));
+        let targets_of_group = group.map(|group| group.targets(chosen));
+        let splits_group = |node: &NodeId| targets_of_group.as_ref().is_some_and(|all| !all.contains(node));
+        // Members that work don't stop for a host on which they couldn't start, unless the leader's data is in danger.
+        let targets =
+            self.switch_targets(chosen).filter(|node| must_leave || import.is_some() || !splits_group(node));
         targets.min_by_key(|node| {
             let last_failure = slot.gave_up_on.iter().position(|failed| failed == node);
             (
+                splits_group(node),
                 last_failure,
                 self.copies.reservations(*node),
                 self.copies.roles.confirming.node() != Some(*node),
@@ -143,7 +171,7 @@ impl Volume<'_> {
         copies
             .nodes()
             .filter(move |node| chosen.map_or_else(|| !copies.is_reserve(*node), |chosen| chosen == *node))
-            .filter(|node| copies.is_current(*node) && !copies.is_impaired(*node) && !copies.is_to_end(*node))
+            .filter(|node| copies.can_switch_to(*node))
             .filter(has_room)
     }
 

@@ -34,6 +34,7 @@ impl Ledger {
             readiness.output = why.clipped(CHECK_OUTPUT_BYTES);
         }
         let before = core::mem::replace(&mut placement.services, services);
+        self.note_files_in_volume(reported.workload);
         let node = self.node_name(reported.node);
         for failure in restarted.iter().filter_map(|service| service.last_failure.as_ref()) {
             let summary = compose::SERVICE_RESTARTED.with(&[&reported.workload, &node, failure]);

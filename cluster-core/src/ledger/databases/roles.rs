@@ -221,6 +221,9 @@ fn promoted(
         };
     }
     roles.adopts = origin == Some(Origin::Directory(node));
+    roles.volume.starts_at_source |= roles.adopts
+        && ledger.has(Feature::Groups)
+        && database.volume().is_some_and(|volume| volume.service_runs_on(node));
     roles.verification = 0;
     // Restored or adopted data descends from none of the copies.
     let parent = held

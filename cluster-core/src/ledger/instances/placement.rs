@@ -3,6 +3,7 @@
 
 use crate::{
     database::volume::Volume,
+    group::Group,
     ids::{Generation, InstanceId, LeaseEpoch, NodeId},
     lease::LeaseKind,
     ledger::{
@@ -14,7 +15,7 @@ use crate::{
     limits::{REVOCATIONS_MAX, SENTENCE_BYTES},
     text::{
         Text, ToText,
-        catalogue::{events, rejections, volumes},
+        catalogue::{events, rejections, relations, volumes},
     },
     time::WallTime,
 };
@@ -273,12 +274,7 @@ impl Ledger {
         if let Some(to) = to {
             self.check_node(to, self.listed(to)?.epoch, false)?;
         }
-        if let Some(volume) = Volume::of_service(self, name) {
-            let stays = to.is_some() && to == volume.copies.primary().map(|primary| primary.node);
-            if !stays && volume.switch_targets(to).next().is_none() {
-                return Err(reject(RejectionReason::NotWanted, volumes::NO_TARGET.with(&[&name])));
-            }
-        }
+        self.check_copies_for_move(name, to)?;
         let cancels_moves = self.has(Feature::CancelledMoves);
         let workload = self.workload_mut(name)?;
         if workload.stopped {
@@ -326,6 +322,26 @@ impl Ledger {
         let where_to = to.map_or(events::ANOTHER_NODE.text(), |to| self.node_name(to).to_text());
         self.operator_event(entry, name, events::MOVE_ORDERED.with(&[&name, &where_to]));
         Ok(Reply::Done)
+    }
+
+    /// Refuses a move for which a volume has no copy: that of the workload, or one of its group.
+    fn check_copies_for_move(&self, name: &str, to: Option<NodeId>) -> Result<(), Rejection> {
+        let volume = Volume::of_service(self, name);
+        let follows = volume.is_some_and(|volume| volume.followed_group().is_some());
+        if let Some(group) = Group::of(self, name).filter(|group| follows || group.is_led_by(name)) {
+            self.check_no_maintenance(&group.leader.spec.name)?;
+            let stays = to.is_some() && to == group.host();
+            if !stays && group.targets(to).is_empty() {
+                let why = relations::NO_TARGET_FOR_GROUP.with(&[&name, &Text::names(group.names)]);
+                return Err(reject(RejectionReason::NotWanted, why));
+            }
+        } else if let Some(volume) = volume {
+            let stays = to.is_some_and(|to| volume.has_primary_on(to));
+            if !stays && volume.switch_targets(to).next().is_none() {
+                return Err(reject(RejectionReason::NotWanted, volumes::NO_TARGET.with(&[&name])));
+            }
+        }
+        Ok(())
     }
 
     pub(in crate::ledger) fn evicted(&mut self, entry: &Entry<'_>, body: &Body) -> Outcome {

@@ -79,11 +79,13 @@ impl Ledger {
         }
         let spec = &self.workloads[name].spec;
         let is_given_back = !spec.storage.has_volume();
+        let is_project = spec.compose().is_some();
         let backed_up_path = spec.storage.snapshots().map(|data| data.path.clone());
         if let Some(roles) = self.roles_mut(&volume_name(name)) {
             // With snapshots, the directory itself records that the service has used it.
             roles.is_unproven &= backed_up_path.is_some();
             roles.volume.importing_host = None;
+            roles.volume.starts_at_source &= is_project;
         }
         let node_name = self.node_name(node);
         let Some(slot) = self.slot_mut(name, 0) else { return };
@@ -104,6 +106,16 @@ impl Ledger {
             self.end_volume(name, VolumeEnd::GivenBack { host: node_name });
             self.keep_at_directory(name);
             self.remove_volume(entry, name);
+        }
+    }
+
+    /// A project reports its services only after it has copied its files in.
+    pub(in crate::ledger) fn note_files_in_volume(&mut self, project: &str) {
+        let servers = volume_name(project);
+        let was_importing = Volume::of_service(self, project)
+            .is_some_and(|volume| volume.copies.roles.volume.starts_at_source);
+        if was_importing && let Some(roles) = self.roles_mut(&servers) {
+            roles.volume.starts_at_source = false;
         }
     }
 

@@ -81,6 +81,7 @@ impl Ledger {
         };
         let is_project = volume.service().is_some_and(|service| service.spec.compose().is_some());
         let from = volume.spec.from.as_ref().filter(|_| is_project && !volume.is_adopted());
+        let imports_files = from.is_some();
         let importing_host = from
             .and_then(|from| Some(self.node_by_name(from)?.0))
             .filter(|from| Some(*from) != source.node());
@@ -100,6 +101,7 @@ impl Ledger {
         roles.system = system;
         roles.volume.first_start = Some(FirstStart::From(source));
         roles.volume.importing_host = importing_host;
+        roles.volume.starts_at_source = imports_files;
         roles.volume.accepts_loss = false;
         match search {
             Some(_) => self.event(entry, EventType::RoleChanged, servers, summary, &[]),

@@ -17,6 +17,10 @@ pub struct VolumeRoles {
     /// The host whose files a Compose project copies into the images that it continues with. Set until its first start.
     #[serde(default, skip_serializing_if = "is_default")]
     pub importing_host: Option<NodeId>,
+    /// The service runs on the host of its data already, or is a Compose project that copies files in there. So it starts on
+    /// that host once, and joins its group afterwards.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub starts_at_source: bool,
     /// An operator accepts the best data that is available, until the next promotion.
     #[serde(default, skip_serializing_if = "is_default")]
     pub accepts_loss: bool,

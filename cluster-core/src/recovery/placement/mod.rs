@@ -24,6 +24,7 @@ use super::{
 };
 use crate::{
     database::Database,
+    group::Distance,
     ids::NodeId,
     lease::LeaseKind,
     ledger::{
@@ -52,6 +53,8 @@ struct Score {
     strands_follower: bool,
     rank_of_failure: usize,
     is_away: bool,
+    /// For a copy of data: how far it would be from the copies of its group.
+    distance: Distance,
     /// For a copy of data: the node is in reserve and shouldn't be, or the other way round.
     is_misplaced_copy: bool,
     would_fail: bool,
@@ -131,6 +134,7 @@ pub fn choose(
             strands_follower: found.is_some_and(|found| loads.strands_follower(ledger, found, *id, node)),
             rank_of_failure: slot.map_or(0, |slot| rank_of_failure(slot, moves, *id)),
             is_away,
+            distance: copies.map(|_| Distance::of(ledger, loads, workload, *id)).unwrap_or_default(),
             is_misplaced_copy: copies.is_some_and(|copies| copies.is_reserve(*id) != needs_reserve),
             would_fail: reservations.would_fail,
             spread,
@@ -213,7 +217,9 @@ pub(crate) fn describe(
             hindrance(ledger, workload, id).map(Hindrance::into_text).unwrap_or_default()
         }
         Reason::With => {
-            relations::MUST_BE_WITH.with(&[&workload.spec.placement.with.as_deref().unwrap_or_default()])
+            let partner =
+                super::relations::lead(ledger, workload).map(|lead| lead.partner.spec.name.as_str());
+            relations::MUST_BE_WITH.with(&[&partner.unwrap_or_default()])
         }
         Reason::Apart => {
             relations::MUST_BE_APART.with(&[&loads.rival_on(&workload.spec, id).unwrap_or_default()])

@@ -5,8 +5,8 @@ templates! {
     4901 UNKNOWN "workload {0}: {1} names \"{2}\", which doesn't exist; apply both together"
     4902 CYCLE "after and placement.with make these workloads wait for each other: {0}"
     4903 AFTER_CRON "workload {0}: it can't start after {1}, which runs by a schedule"
-    4904 CANNOT_FOLLOW "workload {0}: placement.with is for singletons and jobs without data; let the \
-        workload without data follow the other one"
+    4904 CANNOT_FOLLOW "workload {0}: placement.with is for singletons and jobs that have no data, or have \
+        data.copies; add copies, or let the other workload follow this one"
     4905 CANNOT_LEAD "workload {0}: placement.with must name a singleton or a database, and {1} is neither"
     4906 APART_FROM_DAEMON "workload {0}: placement.apart can't be used with a daemon, which runs on every \
         host; use placement.require"
@@ -15,4 +15,7 @@ templates! {
     4909 MUST_BE_WITH "it must run on the host of {0}"
     4910 MUST_BE_APART "it must not share a host with {0}"
     4911 MISPLACED "{0} still runs on {1}, although {2}. It moves as soon as a suitable host can take it."
+    4912 NO_TARGET_FOR_GROUP "{0} moves with its group ({1}), so it needs a host that can run all of them and has \
+        up-to-date copies; `holdfast workload show` says what each host lacks"
+    4913 MEMBER_AT_RISK "{0} of its group is at risk"
 }

@@ -3,10 +3,7 @@
 use super::Later;
 use crate::{
     database::NAME,
-    sim::{
-        volume::SERVICE,
-        world::{Event, World},
-    },
+    sim::world::{Event, World},
 };
 use cluster_core::ledger::{Body, WorkloadSpec};
 
@@ -48,10 +45,8 @@ impl World {
 
     /// The command that undoes another one may have been lost with its agent, or may have overtaken it.
     pub(super) fn undo_commands(&mut self) {
-        for name in [self.options.database.then_some(NAME), self.options.volume.then_some(SERVICE)]
-            .into_iter()
-            .flatten()
-        {
+        let services = self.options.services_with_volumes().iter().copied();
+        for name in self.options.database.then_some(NAME).into_iter().chain(services) {
             self.order(end_maintenance(name));
             self.order(start(name));
         }

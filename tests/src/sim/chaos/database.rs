@@ -6,7 +6,7 @@ use crate::{
     database::NAME,
     sim::{
         net::between,
-        volume::SERVICE,
+        volume::{SERVICE, SERVICES},
         world::{Event, World},
     },
 };
@@ -25,7 +25,8 @@ impl World {
         let wait = if self.rng.percent(50) { self.rng.ms(20, 1_000) } else { self.rng.ms(2_000, 9_000) };
         self.after(wait, Event::Chaos);
         let is_volume = self.options.volume && (!self.options.database || self.rng.percent(50));
-        let name = &if is_volume { volume_name(SERVICE) } else { NAME.to_owned() };
+        let service = if self.options.group { self.rng.pick(&SERVICES).unwrap_or(SERVICE) } else { SERVICE };
+        let name = &if is_volume { volume_name(service) } else { NAME.to_owned() };
         let database = self.newest_database(name);
         let servers: Vec<NodeId> = database.iter().flat_map(Database::nodes).collect();
         let confirming = database.and_then(|database| database.roles.confirming.node());
@@ -55,9 +56,13 @@ impl World {
                 let later = self.rng.ms(3_000, 14_000);
                 self.after(later, Event::Later(Later::PowerFailure(standby)));
             }
+            66..70 if is_volume && self.options.group => {
+                let to = self.rng.percent(50).then_some(server);
+                self.order(Body::WorkloadMoved { name: service.to_owned(), index: None, to });
+            }
             66..73 => self.order_role_change(name, RoleChange::SwitchOrdered { to: Some(server) }),
             73..76 => self.order_role_change(name, RoleChange::RebuildOrdered { node: server }),
-            76..91 => self.random_command(if is_volume { SERVICE } else { NAME }),
+            76..91 => self.random_command(if is_volume { service } else { NAME }),
             _ => self.random_fault(),
         }
     }

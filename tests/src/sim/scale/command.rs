@@ -15,7 +15,7 @@ use std::sync::{
 };
 
 /// The usage of the whole program, with the commands of both simulators.
-pub const USAGE: &str = "usage: cargo sim [--database] [--volume] [--sites] [--profiles] [--blocks] --seed N [--trace] | --seeds FIRST..END [--break NAME]\n       \
+pub const USAGE: &str = "usage: cargo sim [--database] [--volume] [--group] [--sites] [--profiles] [--blocks] --seed N [--trace] | --seeds FIRST..END [--break NAME]\n       \
                          cargo sim --partitions --seed N [--trace] | --seeds FIRST..END\n       \
                          cargo sim --model [--database] [--break NAME]\n       \
                          cargo sim scale [--nodes N] [--minutes M] [--loss PERCENT] [--starved PERCENT] [--crashes N] \

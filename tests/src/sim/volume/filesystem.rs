@@ -50,8 +50,8 @@ impl VolumeWorld {
 }
 
 impl World {
-    pub(super) fn step_filesystem(&mut self, server: InstanceId) {
-        let VolumeWorld { processes, images, checker, .. } = &mut self.volume;
+    pub(super) fn step_filesystem(&mut self, which: usize, server: InstanceId) {
+        let VolumeWorld { processes, images, checker, .. } = &mut self.volumes[which];
         let process = processes.get_mut(&server).expect("the server runs");
         let node = process.node;
         let Some((filesystem, orders)) = process.filesystem.as_mut().zip(process.orders.as_ref()) else {
@@ -74,14 +74,14 @@ impl World {
                 checker.has_all_flushes(generation, &images[&node].disk.cached),
                 Violation::LostFlush,
             );
-            self.fail_volume(node, checked);
+            self.fail_volume(which, node, checked);
         } else if filesystem.user.is_some_and(|user| !self.hosts[&node].guards[&user].is_frozen)
             && io.open_requests < OPEN_REQUESTS_MAX
         {
             io.open_requests += 1;
             io.waits_since.get_or_insert(self.now);
             let request = checker.random_request(generation, &(0..LAYOUT.blocks), &mut self.rng);
-            self.dispatch(node, request);
+            self.dispatch(which, node, request);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Runs a service on a volume below the simulated guards. The servers have the real role and the real protocol.
+//! Runs services on volumes below the simulated guards. The servers have the real role and the real protocol.
 //!
 //! `platform` is the host of a role, `filesystem` what a primary mounts, and `transfer` moves the blocks. The disks,
 //! connections and the checker are those of `blocks`. Not modelled: I/O errors, growth, comparisons, and giving a volume back.
@@ -8,6 +8,7 @@ mod platform;
 mod transfer;
 
 use super::{
+    Options,
     agent::Input,
     blocks::{
         checker::Checker,
@@ -32,14 +33,36 @@ use std::collections::BTreeMap;
 use transfer::IoProcess;
 
 pub const SERVICE: &str = "files";
+/// With `Options::group`, the others follow the first one.
+pub const SERVICES: [&str; 3] = [SERVICE, "photos", "sessions"];
 const SIZE_BYTES: u64 = 64 << 20;
 /// The chance that a server acts in one tick, and that an agent lists its images.
 const ACTS_PERCENT: u64 = 60;
 const SURVEYS_PERCENT: u64 = 5;
 
-pub fn workload(copies: u32, strict: bool) -> WorkloadSpec {
-    let volume = VolumeSpec { strict, size_bytes: Some(SIZE_BYTES), ..VolumeSpec::new("/srv/files", copies) };
-    WorkloadSpec { storage: Storage::of_volume(volume), ..genesis::workload(SERVICE, Kind::Singleton, 1) }
+pub fn workload(name: &str, copies: u32, strict: bool) -> WorkloadSpec {
+    let path = format!("/srv/{name}");
+    let volume = VolumeSpec { strict, size_bytes: Some(SIZE_BYTES), ..VolumeSpec::new(&path, copies) };
+    let mut spec =
+        WorkloadSpec { storage: Storage::of_volume(volume), ..genesis::workload(name, Kind::Singleton, 1) };
+    spec.placement.with = (name != SERVICE).then(|| SERVICE.to_owned());
+    spec
+}
+
+/// The position in `SERVICES` of the service with this name.
+pub fn position(service: &str) -> Option<usize> {
+    SERVICES.iter().position(|name| *name == service)
+}
+
+impl Options {
+    /// Those that run.
+    pub(super) fn services_with_volumes(&self) -> &'static [&'static str] {
+        match (self.volume, self.group) {
+            (false, _) => &[],
+            (true, false) => &SERVICES[..1],
+            (true, true) => &SERVICES,
+        }
+    }
 }
 
 /// One run of a server.
@@ -108,15 +131,9 @@ impl World {
     pub(super) fn volume_tick(&mut self) {
         let wait = self.rng.ms(10, 60);
         self.after(wait, Event::VolumeTick);
-        let servers: Vec<_> =
-            self.volume.processes.iter().map(|(instance, process)| (*instance, process.node)).collect();
-        for (instance, node) in servers {
-            if !self.hosts[&node].guards_stopped && self.rng.percent(ACTS_PERCENT) {
-                self.step_filesystem(instance);
-                self.step_volume_server(node, instance);
-            }
+        for which in 0..self.options.services_with_volumes().len() {
+            self.step_volume(which);
         }
-        self.transfer_blocks();
         for node in genesis::nodes() {
             if self.rng.percent(SURVEYS_PERCENT) {
                 self.survey(node);
@@ -124,15 +141,30 @@ impl World {
         }
     }
 
-    fn step_volume_server(&mut self, node: NodeId, instance: InstanceId) {
+    fn step_volume(&mut self, which: usize) {
+        let servers: Vec<_> = self.volumes[which]
+            .processes
+            .iter()
+            .map(|(instance, process)| (*instance, process.node))
+            .collect();
+        for (instance, node) in servers {
+            if !self.hosts[&node].guards_stopped && self.rng.percent(ACTS_PERCENT) {
+                self.step_filesystem(which, instance);
+                self.step_volume_server(which, node, instance);
+            }
+        }
+        self.transfer_blocks(which);
+    }
+
+    fn step_volume_server(&mut self, which: usize, node: NodeId, instance: InstanceId) {
         let received = self.receive_orders(instance);
-        let process = self.volume.process(instance);
+        let process = self.volumes[which].process(instance);
         let mut role = core::mem::take(&mut process.role);
         let orders = received
             .filter(|orders| !role.is_outdated(&orders.duty))
             .and_then(Assignment::of)
             .or(process.orders.take());
-        let mut site = Site { world: self, node, instance };
+        let mut site = Site { world: self, which, node, instance };
         if role.may_exit(&site) {
             return self.guard_ends(node, instance, ran(Cause::Stopped));
         }
@@ -141,22 +173,27 @@ impl World {
             let report = site.report(&role, orders, state);
             self.send_report(node, instance, report);
         }
-        let process = self.volume.process(instance);
+        let process = self.volumes[which].process(instance);
         process.role = role;
         process.orders = orders;
     }
 
     /// The instance has exited. If it was a server, the service's guard kills the service.
-    pub(super) fn leave_volume(&mut self, instance: InstanceId) {
-        for filesystem in self.volume.processes.values_mut().filter_map(|process| process.filesystem.as_mut())
+    pub(super) fn leave_volumes(&mut self, instance: InstanceId) {
+        (0..SERVICES.len()).for_each(|which| self.leave_volume(which, instance));
+    }
+
+    fn leave_volume(&mut self, which: usize, instance: InstanceId) {
+        for filesystem in
+            self.volumes[which].processes.values_mut().filter_map(|process| process.filesystem.as_mut())
         {
             filesystem.user.take_if(|user| *user == instance);
         }
-        if let Some(node) = self.volume.processes.get(&instance).map(|process| process.node) {
-            let mut site = Site { world: self, node, instance };
+        if let Some(node) = self.volumes[which].processes.get(&instance).map(|process| process.node) {
+            let mut site = Site { world: self, which, node, instance };
             site.kill_user();
             site.close_image();
-            self.volume.processes.remove(&instance);
+            self.volumes[which].processes.remove(&instance);
         }
     }
 

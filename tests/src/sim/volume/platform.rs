@@ -19,6 +19,8 @@ use core::convert::Infallible;
 
 pub(super) struct Site<'w> {
     pub world: &'w mut World,
+    /// The position of its volume in `SERVICES`.
+    pub which: usize,
     pub node: NodeId,
     pub instance: InstanceId,
 }
@@ -26,8 +28,10 @@ pub(super) struct Site<'w> {
 impl Site<'_> {
     pub fn report(&self, role: &Role, orders: &Assignment, state: ServerState) -> ServerReport {
         let image = self.image();
-        let filesystem =
-            self.world.volume.processes[&self.instance].filesystem.as_ref().filter(|_| role.is_primary());
+        let filesystem = self.world.volumes[self.which].processes[&self.instance]
+            .filesystem
+            .as_ref()
+            .filter(|_| role.is_primary());
         let has_own_image = image.as_ref().is_some_and(|image| Some(image.system) == orders.volume.system);
         let volume = VolumeReport {
             mount: if filesystem.is_some_and(Filesystem::is_mounted) {
@@ -52,7 +56,7 @@ impl Site<'_> {
     }
 
     fn filesystem(&mut self) -> &mut Option<Filesystem> {
-        &mut self.world.volume.process(self.instance).filesystem
+        &mut self.world.volumes[self.which].process(self.instance).filesystem
     }
 
     pub fn kill_user(&mut self) {
@@ -65,18 +69,17 @@ impl Site<'_> {
 
     pub fn close_image(&mut self) {
         if self.image().is_some() {
-            self.world.stop_io(self.node);
+            self.world.stop_io(self.which, self.node);
         }
     }
 
     fn create(&mut self, system: u64, content: Content) {
-        self.world.stop_io(self.node);
+        self.world.stop_io(self.which, self.node);
         let (copy, disk) = (CopyId(self.world.rng.next()), Disk::new(ImageFile::new(content)));
-        self.world
-            .volume
+        self.world.volumes[self.which]
             .images
             .insert(self.node, Image { system, copy, led: Generation(0), disk, io: None });
-        self.world.start_io(self.node, self.instance);
+        self.world.start_io(self.which, self.node, self.instance);
     }
 
     fn order(&mut self, mut order: Order) {
@@ -85,9 +88,9 @@ impl Site<'_> {
         {
             *wait_for = WaitFor::Nobody;
         }
-        let io = self.world.volume.io(self.node).filter(|io| io.owner == self.instance);
+        let io = self.world.volumes[self.which].io(self.node).filter(|io| io.owner == self.instance);
         if io.is_some_and(|io| io.order.replace(order) != Some(order)) {
-            self.world.dispatch(self.node, Event::Ordered(order));
+            self.world.dispatch(self.which, self.node, Event::Ordered(order));
         }
     }
 }
@@ -96,11 +99,12 @@ impl Platform for Site<'_> {
     type Error = Infallible;
 
     fn say(&self, text: &str) {
-        self.world.trace(|| format!("n{} {text}", self.node.0));
+        self.world.trace(|| format!("n{} {}: {text}", self.node.0, super::SERVICES[self.which]));
     }
 
     fn maintain(&mut self, orders: &Assignment, _is_idle: bool) -> Result<(), Infallible> {
-        let Some(Image { system, led, io: Some(io), .. }) = self.world.volume.images.get_mut(&self.node)
+        let Some(Image { system, led, io: Some(io), .. }) =
+            self.world.volumes[self.which].images.get_mut(&self.node)
         else {
             return Ok(());
         };
@@ -146,9 +150,11 @@ impl Platform for Site<'_> {
     }
 
     fn find(&mut self, system: Option<u64>) -> Found {
-        match self.world.volume.images.get(&self.node) {
+        match self.world.volumes[self.which].images.get(&self.node) {
             Some(Image { io: Some(_), .. }) => {}
-            Some(image) if Some(image.system) == system => self.world.start_io(self.node, self.instance),
+            Some(image) if Some(image.system) == system => {
+                self.world.start_io(self.which, self.node, self.instance)
+            }
             // An adoption that the ledger hasn't recorded has left only a provisional image.
             Some(_) | None => return Found::Missing,
         }
@@ -156,7 +162,7 @@ impl Platform for Site<'_> {
     }
 
     fn image(&self) -> Option<OpenImage> {
-        let image = self.world.volume.images.get(&self.node)?;
+        let image = self.world.volumes[self.which].images.get(&self.node)?;
         let io = image.io.as_ref().filter(|io| io.owner == self.instance)?;
         let rank = if io.header.content == Content::Consistent(image.led) {
             ImageRank::Led
@@ -179,7 +185,7 @@ impl Platform for Site<'_> {
     }
 
     fn mount(&self) -> Option<Mount> {
-        let filesystem = self.world.volume.processes[&self.instance].filesystem.as_ref()?;
+        let filesystem = self.world.volumes[self.which].processes[&self.instance].filesystem.as_ref()?;
         Some(Mount { has_users: filesystem.user.is_some(), ..filesystem.state })
     }
 
@@ -205,8 +211,8 @@ impl Platform for Site<'_> {
 
     fn discard(&mut self) -> Result<(), Infallible> {
         self.say("gives up its image");
-        self.world.stop_io(self.node);
-        self.world.volume.images.remove(&self.node);
+        self.world.stop_io(self.which, self.node);
+        self.world.volumes[self.which].images.remove(&self.node);
         Ok(())
     }
 

@@ -57,8 +57,8 @@ impl VolumeWorld {
 }
 
 impl World {
-    pub(super) fn start_io(&mut self, node: NodeId, owner: InstanceId) {
-        let image = self.volume.images.get_mut(&node).expect("the host has an image");
+    pub(super) fn start_io(&mut self, which: usize, node: NodeId, owner: InstanceId) {
+        let image = self.volumes[which].images.get_mut(&node).expect("the host has an image");
         let (header, mut effects) = (image.disk.cached.header, Vec::new());
         let server = Server::open(SETTINGS, header, image.disk.cached.stamps.clone(), &mut effects);
         image.io = Some(IoProcess {
@@ -72,33 +72,32 @@ impl World {
             open_requests: 0,
             waits_since: None,
         });
-        effects.into_iter().for_each(|effect| self.carry_out_io(node, effect));
+        effects.into_iter().for_each(|effect| self.carry_out_io(which, node, effect));
     }
 
-    pub(super) fn stop_io(&mut self, node: NodeId) {
-        if let Some(image) = self.volume.images.get_mut(&node) {
+    pub(super) fn stop_io(&mut self, which: usize, node: NodeId) {
+        if let Some(image) = self.volumes[which].images.get_mut(&node) {
             image.io = None;
             image.disk.abandon_operations();
         }
-        self.volume.links.iter_mut().for_each(|(link, _)| link.close_at(number(node)));
+        self.volumes[which].links.iter_mut().for_each(|(link, _)| link.close_at(number(node)));
     }
 
-    pub(super) fn transfer_blocks(&mut self) {
-        self.expire_links();
-        let open = self
-            .volume
+    pub(super) fn transfer_blocks(&mut self, which: usize) {
+        self.expire_links(which);
+        let open = self.volumes[which]
             .images
             .iter()
             .filter(|(node, image)| image.io.is_some() && !self.hosts[*node].guards_stopped);
         let nodes: Vec<NodeId> = open.map(|(node, _)| *node).collect();
         for node in &nodes {
-            self.connect_copies(*node);
-            self.dispatch(*node, Event::Tick);
+            self.connect_copies(which, *node);
+            self.dispatch(which, *node, Event::Tick);
         }
         for _ in 0..self.rng.between(1, ROUNDS_MAX) {
             for node in &nodes {
-                self.let_disk_work(*node);
-                self.receive_blocks(*node);
+                self.let_disk_work(which, *node);
+                self.receive_blocks(which, *node);
             }
         }
     }
@@ -108,43 +107,43 @@ impl World {
         self.net.passes(one, other) && self.net.passes(other, one) && answers(one) && answers(other)
     }
 
-    fn expire_links(&mut self) {
-        self.volume.links.retain(|(link, _)| link.primary.is_open || link.standby.is_open);
-        for position in 0..self.volume.links.len() {
-            let nodes = nodes_of(&self.volume.links[position].0);
+    fn expire_links(&mut self, which: usize) {
+        self.volumes[which].links.retain(|(link, _)| link.primary.is_open || link.standby.is_open);
+        for position in 0..self.volumes[which].links.len() {
+            let nodes = nodes_of(&self.volumes[which].links[position].0);
             let works = self.reach_each_other(nodes);
-            let (link, worked_at) = &mut self.volume.links[position];
+            let (link, worked_at) = &mut self.volumes[which].links[position];
             if works {
                 *worked_at = self.now;
             } else if self.now.since(*worked_at) >= CONNECTION_TIMEOUT {
                 let (id, were_open) =
                     (link.id, [&mut link.primary.is_open, &mut link.standby.is_open].map(core::mem::take));
                 for (node, _) in nodes.into_iter().zip(were_open).filter(|(_, was_open)| *was_open) {
-                    self.dispatch(node, Event::Disconnected(id));
+                    self.dispatch(which, node, Event::Disconnected(id));
                 }
             }
         }
     }
 
-    fn connect_copies(&mut self, primary: NodeId) {
-        let leading = self.volume.io(primary).filter(|io| matches!(io.status, Status::Leading { .. }));
+    fn connect_copies(&mut self, which: usize, primary: NodeId) {
+        let leading =
+            self.volumes[which].io(primary).filter(|io| matches!(io.status, Status::Leading { .. }));
         for node in leading.map(|io| io.peers.clone()).unwrap_or_default() {
-            let is_connected = self
-                .volume
+            let is_connected = self.volumes[which]
                 .links
                 .iter()
                 .any(|(link, _)| link.primary.is_open && nodes_of(link) == [primary, node]);
-            let is_accepted = self.volume.io(node).is_some_and(|io| io.peers.contains(&primary));
+            let is_accepted = self.volumes[which].io(node).is_some_and(|io| io.peers.contains(&primary));
             if !is_connected && is_accepted && self.reach_each_other([primary, node]) {
                 let link = LinkId(self.rng.next());
-                self.volume.links.push((Link::new(link, number(primary), number(node)), self.now));
-                self.dispatch(primary, Event::Connected { link, node });
+                self.volumes[which].links.push((Link::new(link, number(primary), number(node)), self.now));
+                self.dispatch(which, primary, Event::Connected { link, node });
             }
         }
     }
 
-    fn let_disk_work(&mut self, node: NodeId) {
-        let VolumeWorld { images, checker, .. } = &mut self.volume;
+    fn let_disk_work(&mut self, which: usize, node: NodeId) {
+        let VolumeWorld { images, checker, .. } = &mut self.volumes[which];
         let Some(disk) = images.get_mut(&node).map(|image| &mut image.disk).filter(|disk| !disk.is_idle())
         else {
             return;
@@ -155,24 +154,24 @@ impl World {
         checker.watch_disk(disk, &mut self.rng);
         let checked = checker.check(&disk.after_power_failure(&mut self.rng), false);
         let results: Vec<_> = core::iter::from_fn(|| disk.take_result()).collect();
-        self.fail_volume(node, checked);
-        results.into_iter().for_each(|(_, output)| self.dispatch(node, Event::DiskDone(output)));
+        self.fail_volume(which, node, checked);
+        results.into_iter().for_each(|(_, output)| self.dispatch(which, node, Event::DiskDone(output)));
     }
 
-    fn receive_blocks(&mut self, node: NodeId) {
-        for position in 0..self.volume.links.len() {
-            let (link, worked_at) = &mut self.volume.links[position];
+    fn receive_blocks(&mut self, which: usize, node: NodeId) {
+        for position in 0..self.volumes[which].links.len() {
+            let (link, worked_at) = &mut self.volumes[which].links[position];
             if *worked_at == self.now
                 && nodes_of(link).contains(&node)
                 && let Some(event) = link.receive_at(number(node))
             {
-                self.dispatch(node, event);
+                self.dispatch(which, node, event);
             }
         }
     }
 
-    pub(super) fn dispatch(&mut self, node: NodeId, event: Event<Data>) {
-        let io = self.volume.io(node).expect("only a running process gets events");
+    pub(super) fn dispatch(&mut self, which: usize, node: NodeId, event: Event<Data>) {
+        let io = self.volumes[which].io(node).expect("only a running process gets events");
         match event {
             Event::FromPrimary(link, ToStandby::CaughtUp) => io.caught_up_by = Some(link),
             Event::Disconnected(link) if io.caught_up_by == Some(link) => io.caught_up_by = None,
@@ -180,20 +179,25 @@ impl World {
         }
         let mut effects = Vec::new();
         io.server.step(self.now, event, &mut effects);
-        effects.into_iter().for_each(|effect| self.carry_out_io(node, effect));
+        effects.into_iter().for_each(|effect| self.carry_out_io(which, node, effect));
     }
 
-    fn carry_out_io(&mut self, node: NodeId, effect: Effect<Data>) {
-        let image = self.volume.images.get_mut(&node).expect("the host has an image");
+    fn carry_out_io(&mut self, which: usize, node: NodeId, effect: Effect<Data>) {
+        let image = self.volumes[which].images.get_mut(&node).expect("the host has an image");
         let io = image.io.as_mut().expect("only a running process has effects");
         match effect {
             Effect::Disk(operation) => image.disk.submit(operation, Handling::Correct),
-            Effect::ToStandby(link, message) => self.volume.link(link).standby.inbox.push_back(message),
-            Effect::ToPrimary(link, message) => self.volume.link(link).primary.inbox.push_back(message),
+            Effect::ToStandby(link, message) => {
+                self.volumes[which].link(link).standby.inbox.push_back(message)
+            }
+            Effect::ToPrimary(link, message) => {
+                self.volumes[which].link(link).primary.inbox.push_back(message)
+            }
             Effect::Close(link, reason) => {
                 io.caught_up_by.take_if(|own| *own == link);
-                self.volume.link(link).close_at(number(node));
+                self.volumes[which].link(link).close_at(number(node));
                 self.fail_volume(
+                    which,
                     node,
                     require(reason != CloseReason::InvalidMessage, blocks::Violation::Misunderstanding),
                 );
@@ -201,22 +205,22 @@ impl World {
             Effect::Complete(request) => {
                 io.open_requests -= 1;
                 io.waits_since = (io.open_requests > 0).then_some(self.now);
-                if self.volume.checker.is_flush(request) {
+                if self.volumes[which].checker.is_flush(request) {
                     self.stats.flushes += 1;
-                    self.volume.flushed_at = self.now;
+                    self.volumes[which].flushed_at = self.now;
                 }
-                let checked = self.volume.checker.complete(request);
-                self.fail_volume(node, checked);
+                let checked = self.volumes[which].checker.complete(request);
+                self.fail_volume(which, node, checked);
             }
-            Effect::Reject(_) => self.fail_volume(node, Err(blocks::Violation::Misunderstanding)),
+            Effect::Reject(_) => self.fail_volume(which, node, Err(blocks::Violation::Misunderstanding)),
         }
     }
 
-    pub(super) fn fail_volume(&mut self, node: NodeId, checked: Result<(), blocks::Violation>) {
+    pub(super) fn fail_volume(&mut self, which: usize, node: NodeId, checked: Result<(), blocks::Violation>) {
         let at_ms = self.now.as_millis();
         self.fail(checked.map_err(|broken| Violation {
             promise: "no flush is lost",
-            what: format!("n{} at {at_ms} ms: {broken}", node.0),
+            what: format!("{} on n{} at {at_ms} ms: {broken}", super::SERVICES[which], node.0),
         }));
     }
 }

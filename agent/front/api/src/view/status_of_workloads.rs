@@ -7,6 +7,7 @@ use super::{
 };
 use cluster_core::{
     database::volume::Volume,
+    group::Group,
     ids::NodeId,
     ledger::{Mark, Node, Workload},
     protection::Protections,
@@ -44,6 +45,16 @@ impl ApiView<'_> {
         self.ledger.workloads.marked(mark).filter(|(name, _)| !self.ledger.maintenance.covers(name))
     }
 
+    /// The members of groups that name no other workload.
+    fn neighbours_outside_maintenance(&self) -> impl Iterator<Item = (&str, &Workload)> {
+        let members = Group::all(self.ledger).flat_map(|group| group.members());
+        members
+            .filter(|member| {
+                !member.spec.has_relations() && !self.ledger.maintenance.covers(&member.spec.name)
+            })
+            .map(|member| (member.spec.name.as_str(), member))
+    }
+
     pub(super) fn check_running_instances(&self, verdict: &mut Verdict) {
         for (name, workload) in self.outside_maintenance(Mark::FailingCheck) {
             let Some(failing) = workload.failing_checks().next() else { continue };
@@ -65,9 +76,8 @@ impl ApiView<'_> {
                 verdict.add(Health::Degraded, files::RELOAD_ADVICE.with(&[&failed, &name]).capitalized());
             }
         }
-        for (name, workload) in
-            self.outside_maintenance(Mark::Related).filter(|(_, workload)| workload.spec.is_service())
-        {
+        let related = self.outside_maintenance(Mark::Related).chain(self.neighbours_outside_maintenance());
+        for (name, workload) in related.filter(|(_, workload)| workload.spec.is_service()) {
             let mut staying = workload.placed().filter(|placed| placed.evicted.is_none());
             if let Some((node, why)) =
                 staying.find_map(|placed| Some((placed.node, why_misplaced(self.ledger, workload, placed)?)))

@@ -118,6 +118,7 @@ impl ApiView<'_> {
             addresses: self.addresses(workload),
             database: self.database(workload),
             volume: self.volume(name),
+            group: self.ledger.groups.members_with(name).to_vec(),
             maintenance_until: self.ledger.maintenance.until(name).map(timestamp),
             ..v1::Workload::default()
         };

@@ -11,7 +11,7 @@ use crate::{
 use clap::Args;
 use holdfast_config::workload::message;
 use holdfast_proto::v1::{
-    GetNodeRequest, Instance, InstanceState, MigrateWorkloadRequest, PlanAction, Workload,
+    GetNodeRequest, Instance, InstanceState, MigrateWorkloadRequest, PlanAction, Workload, WorkloadKind,
 };
 use std::time::{Duration, Instant};
 
@@ -38,6 +38,7 @@ pub struct MigrateArgs {
 
 pub async fn migrate(session: &Session, client: &CliClient, args: MigrateArgs) -> Result<u8, CliError> {
     let MigrateArgs { workload, to, index, accept_loss, no_wait } = args;
+    let companions = if no_wait { Vec::new() } else { companions(client, &workload).await? };
     let request =
         MigrateWorkloadRequest { name: workload, index, to: to.clone().unwrap_or_default(), accept_loss };
     let ordered = client.migrate_workload(request).await?.workload.unwrap_or_default();
@@ -64,10 +65,36 @@ pub async fn migrate(session: &Session, client: &CliClient, args: MigrateArgs) -
             places.join(", ")
         )));
     }
-    if !session.json() && !places.is_empty() {
-        session.done(&format!("{} runs on {}.", or_dash(&ordered.name), places.join(", ")))?;
+    if places.is_empty() {
+        return Ok(0);
+    }
+    let mut moved = vec![(moving.name, places)];
+    for companion in &companions {
+        let moving = Moving::new(companion, None, None);
+        let places = wait(client, &moving).await?;
+        arrival::require(client, &companion.name).await?;
+        moved.push((moving.name, places));
+    }
+    for (name, places) in moved.iter().filter(|_| !session.json()) {
+        session.done(&format!("{name} runs on {}.", places.join(", ")))?;
     }
     Ok(0)
+}
+
+/// The other services of its group that run beside this workload now, if its move takes them along.
+async fn companions(client: &CliClient, name: &str) -> Result<Vec<Workload>, CliError> {
+    let workload = client.follow_workload(name).await?;
+    let moves_group = workload.volume.is_some() || workload.group.first() == Some(&workload.name);
+    let host = workload.instances.first().and_then(|instance| instance.node.as_ref());
+    let mut companions = Vec::new();
+    for other in workload.group.iter().filter(|other| moves_group && **other != workload.name) {
+        let other = client.follow_workload(other).await?;
+        let runs_beside = |one: &Instance| one.node.as_ref() == host && one.state() == InstanceState::Running;
+        if other.kind() == WorkloadKind::Singleton && other.instances.iter().any(runs_beside) {
+            companions.push(other);
+        }
+    }
+    Ok(companions)
 }
 
 /// Returns the nodes that the instances have moved to.

@@ -124,6 +124,7 @@ pub fn show(workload: &Workload, view: RenderContext) -> String {
     lines.extend(
         workload.maintenance_until.iter().map(|until| ("Maintenance", format!("until {}", absolute(until)))),
     );
+    lines.extend((!workload.group.is_empty()).then(|| ("Group", or_dash(&workload.group.join(", ")))));
     lines.extend(super::protection::describe(workload));
     lines.extend(super::outdated::describe(workload));
     addresses::describe(workload, &mut lines);

@@ -3,6 +3,7 @@
 mod cluster_stop;
 mod damage;
 mod first_start;
+mod groups;
 mod level_4;
 mod replacement;
 mod size;

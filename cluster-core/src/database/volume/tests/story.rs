@@ -173,16 +173,22 @@ impl Host {
 pub struct Story {
     pub play: Play,
     pub hosts: BTreeMap<NodeId, Host>,
+    /// The same for the volumes of other services, by their names.
+    pub others: BTreeMap<String, BTreeMap<NodeId, Host>>,
 }
 
 impl Story {
     pub fn new() -> Self {
-        Self { play: Play::new(&[""; 3]), hosts: BTreeMap::new() }
+        Self::of(Play::new(&[""; 3]))
+    }
+
+    pub fn of(play: Play) -> Self {
+        Self { play, hosts: BTreeMap::new(), others: BTreeMap::new() }
     }
 
     /// The servers decide about the first start, as long as a host of release 0.3 is in the cluster.
     pub fn of_level_4() -> Self {
-        Self { play: Play::of_level(4, &[""; 3]), hosts: BTreeMap::new() }
+        Self::of(Play::of_level(4, &[""; 3]))
     }
 
     /// The service runs on n2 with a plain directory.
@@ -216,6 +222,16 @@ impl Story {
         self.hosts.entry(node).or_default()
     }
 
+    /// The server of this service's volume.
+    pub fn host_for(&mut self, service: &str, node: NodeId) -> &mut Host {
+        let hosts = if service == SERVICE {
+            &mut self.hosts
+        } else {
+            self.others.entry(service.to_owned()).or_default()
+        };
+        hosts.entry(node).or_default()
+    }
+
     pub fn volume(&self) -> Volume<'_> {
         Volume::of_service(&self.play.ledger, SERVICE).unwrap()
     }
@@ -238,23 +254,34 @@ impl Story {
     }
 
     pub fn step_servers(&mut self) {
-        let Some(volume) = Volume::of_service(&self.play.ledger, SERVICE) else { return };
+        let services: Vec<String> =
+            Volume::all(&self.play.ledger).map(|volume| volume.service_name.to_owned()).collect();
+        services.iter().for_each(|service| self.step_servers_of(service));
+    }
+
+    fn step_servers_of(&mut self, service: &str) {
+        let Some(volume) = Volume::of_service(&self.play.ledger, service) else { return };
+        let hosts = if service == SERVICE {
+            &mut self.hosts
+        } else {
+            self.others.entry(service.to_owned()).or_default()
+        };
         let mut reports = Vec::new();
         for server in volume.copies.servers() {
             if server.placement.started_at.is_some() && self.play.live.heard[&server.node] == Heard::Alive {
                 let duty = volume.copies.duty(server.node, server.placement.instance);
-                let report = self.hosts.entry(server.node).or_default().step(&volume, server.node, duty);
+                let report = hosts.entry(server.node).or_default().step(&volume, server.node, duty);
                 let changed = report.filter(|report| server.placement.server.as_deref() != Some(report));
                 reports.extend(changed.map(|report| (server.index, report)));
             }
         }
         for (index, report) in reports {
-            self.play.report(SERVERS, index, Report::Server(Box::new(report)));
+            self.play.report(&volume_name(service), index, Report::Server(Box::new(report)));
         }
     }
 
     fn step_inventories(&mut self) {
-        for node in [N1, N2, N3] {
+        for node in Vec::from_iter(self.play.ledger.nodes.keys().copied()) {
             let (ledger, host) = (&self.play.ledger, self.hosts.entry(node).or_default());
             let answers =
                 self.play.live.heard.get(&node) == Some(&Heard::Alive) && host.stuck != Some(Stuck::Starting);

@@ -1,0 +1,222 @@
+//! Tests that workloads with volumes stay on one host.
+
+use super::*;
+use crate::{
+    group::Group,
+    ledger::{ComposeSpec, PinnedImage},
+    protection::{State, Survey},
+    text::catalogue::relations,
+};
+use std::collections::BTreeSet;
+
+fn member(name: &str, with: Option<&str>, copies: u32) -> WorkloadSpec {
+    let volume = VolumeSpec::new(&format!("/srv/{name}"), copies);
+    let mut spec = WorkloadSpec { storage: Storage::of_volume(volume), ..singleton(name) };
+    spec.placement.with = with.map(str::to_owned);
+    spec
+}
+
+fn project(name: &str, as_compose: bool, networks: &[&str]) -> WorkloadSpec {
+    let image = PinnedImage { name: "app".to_owned(), ..PinnedImage::default() };
+    let networks: Vec<String> = networks.iter().map(|network| (*network).to_owned()).collect();
+    let project = ComposeSpec {
+        images: [("app".to_owned(), image)].into(),
+        networks: if as_compose { networks.clone() } else { Vec::new() },
+        external_networks: networks,
+        as_compose,
+        ..ComposeSpec::default()
+    };
+    WorkloadSpec {
+        driver: Driver::Compose(Box::new(project)),
+        exec: Default::default(),
+        ..member(name, None, 3)
+    }
+}
+
+fn move_of(name: &str, to: Option<NodeId>) -> Body {
+    Body::WorkloadMoved { name: name.to_owned(), index: None, to }
+}
+
+impl Story {
+    /// `web` and `cache` follow the service, which runs on n2. n3 confirms.
+    fn group() -> Self {
+        let mut story = Self::replicated();
+        story.order(applied(member("web", Some(SERVICE), 3)));
+        story.order(applied(member("cache", Some(SERVICE), 3)));
+        story.assert_together_on(N2);
+        story
+    }
+
+    fn copies_of(&self, name: &str) -> Database<'_> {
+        Volume::of_service(&self.play.ledger, name).unwrap().copies
+    }
+
+    fn starts_of(&self, name: &str) -> Option<Generation> {
+        Some(self.play.ledger.slot(name, 0)?.placement.as_ref()?.generation)
+    }
+
+    fn protection_of(&self, name: &str) -> State {
+        Survey::new(&self.play.ledger, BTreeSet::new()).protection(&self.play.ledger.workloads[name]).state
+    }
+
+    fn wait(&mut self) {
+        (0..4).for_each(|_| self.settle());
+    }
+
+    #[track_caller]
+    fn assert_together_on(&self, node: NodeId) {
+        let group = Group::of(&self.play.ledger, SERVICE).unwrap();
+        for name in group.names {
+            assert_eq!(self.play.node_of(name, 0), Some(node), "{name}: {:#?}", self.play.trace);
+            let confirming = self.copies_of(name).roles.confirming;
+            assert_eq!(confirming, self.volume().copies.roles.confirming, "{name}");
+        }
+    }
+}
+
+#[test]
+fn a_group_fails_over_as_one() {
+    let mut story = Story::group();
+    assert_eq!(story.protection_of("web"), State::Protected);
+    story.play.lose(&["n2"]);
+    story.wait();
+    story.assert_together_on(N3);
+}
+
+#[test]
+fn a_move_of_any_member_and_a_drain_move_all() {
+    let mut story = Story::group();
+    story.order(move_of("web", Some(N1)));
+    story.assert_together_on(N1);
+    story.order(move_of(SERVICE, Some(N3)));
+    story.assert_together_on(N3);
+    story.order(move_of("cache", None));
+    let host = story.service_node().unwrap();
+    assert_ne!(host, N3);
+    story.assert_together_on(host);
+    story.order(Body::NodeDraining { node: host });
+    story.wait();
+    assert_ne!(story.service_node(), Some(host));
+    story.assert_together_on(story.service_node().unwrap());
+}
+
+#[test]
+fn a_follower_that_is_promoted_elsewhere_starts_only_after_its_switch() {
+    let mut story = Story::group();
+    story.host_for("web", N3).stuck = Some(Stuck::CatchingUp);
+    story.wait();
+    assert_eq!(story.copies_of("web").roles.confirming, Confirming::Standby(N1));
+    assert_eq!([SERVICE, "web"].map(|name| story.protection_of(name)), [State::AtRisk; 2]);
+    assert!(story.refusal(move_of(SERVICE, Some(N3))).has(relations::NO_TARGET_FOR_GROUP));
+
+    story.play.lose(&["n2"]);
+    story.wait();
+    assert!(Volume::of_service(&story.play.ledger, "web").unwrap().has_primary_on(N1));
+    let hosts = [SERVICE, "web", "cache"].map(|name| story.play.node_of(name, 0));
+    assert_eq!(hosts, [Some(N3), None, Some(N3)]);
+    story.host_for("web", N3).stuck = None;
+    story.wait();
+    assert_eq!(story.play.node_of("web", 0), Some(N3));
+}
+
+#[test]
+fn a_failing_follower_moves_nothing() {
+    let mut story = Story::group();
+    let before = [SERVICE, "cache"].map(|name| story.starts_of(name));
+    for _ in 0..3 {
+        story.play.report("web", 0, Report::GaveUp { exit: Exit::Code(1), detail: Text::default() });
+        story.wait();
+        assert_eq!(story.play.node_of("web", 0), Some(N2));
+    }
+    assert_eq!([SERVICE, "cache"].map(|name| story.starts_of(name)), before);
+}
+
+#[test]
+fn a_stopped_leader_holds_no_follower_back() {
+    let mut story = Story::group();
+    story.order(Body::WorkloadStopped { name: SERVICE.to_owned() });
+    assert_eq!(story.protection_of("web"), State::Protected);
+    story.order(move_of("web", Some(N1)));
+    assert_eq!(["web", "cache"].map(|name| story.play.node_of(name, 0)), [Some(N1); 2]);
+}
+
+#[test]
+fn a_running_service_joins_a_group_only_once_its_copy_is_there() {
+    let mut story = Story::of(Play::new(&[""; 5]));
+    let limited = |name, with, hosts: &str| {
+        let mut spec = member(name, with, 2);
+        hosts.clone_into(&mut spec.placement.require);
+        applied(spec)
+    };
+    story.order(limited(SERVICE, None, "name in ['n1', 'n2']"));
+    story.order(limited("web", None, "name in ['n4', 'n5']"));
+    let (host, before) = (story.service_node().unwrap(), story.starts_of("web"));
+    story.order(limited("web", None, ""));
+    story.host_for("web", host).stuck = Some(Stuck::CatchingUp);
+    story.order(limited("web", Some(SERVICE), ""));
+    story.wait();
+    assert_eq!(story.starts_of("web"), before);
+    story.host_for("web", host).stuck = None;
+    story.wait();
+    story.assert_together_on(host);
+    assert_eq!(BTreeSet::from_iter(story.copies_of("web").nodes()), [N1, N2].into());
+}
+
+#[test]
+fn a_member_waits_for_the_volumes_that_it_names() {
+    let mut story = Story::group();
+    let after_web = WorkloadSpec { after: vec!["web".to_owned()], ..member("cache", Some(SERVICE), 3) };
+    story.order(applied(after_web));
+    story.host_for("web", N3).stuck = Some(Stuck::Mounting);
+    story.play.lose(&["n2"]);
+    story.wait();
+    assert_eq!([SERVICE, "cache"].map(|name| story.play.node_of(name, 0)), [Some(N3), None]);
+    story.host_for("web", N3).stuck = None;
+    story.wait();
+    story.assert_together_on(N3);
+}
+
+#[test]
+fn a_leader_without_data_goes_where_the_data_of_its_followers_is() {
+    let mut story = Story::of(Play::new(&[""; 5]));
+    let specs = vec![singleton("front"), member(SERVICE, Some("front"), 3)];
+    story.order(Body::WorkloadsApplied { specs, if_version: None });
+    story.wait();
+    assert_eq!(story.service_node(), story.play.node_of("front", 0));
+    let next = story.volume().copies.roles.confirming.node().unwrap();
+    story.play.lose(&[&story.play.where_is("front", 0)]);
+    story.wait();
+    assert_eq!([SERVICE, "front"].map(|name| story.play.node_of(name, 0)), [Some(next); 2]);
+}
+
+#[test]
+fn projects_that_share_a_network_form_a_group_whoever_is_deleted() {
+    let mut story = Story::new();
+    let members = |story: &Story, name: &str| story.play.ledger.groups.members_with(name).join(" ");
+    story.order(applied(project("wiki", true, &["front"])));
+    story.order(applied(project("mail", true, &["back"])));
+    assert_eq!(members(&story, "wiki"), "");
+    story.order(applied(project("shop", true, &["front"])));
+    assert_eq!(members(&story, "shop"), "wiki shop");
+    story.order(applied(project("proxy", true, &["back", "front"])));
+    assert_eq!(members(&story, "mail"), "wiki mail proxy shop");
+    story.order(Body::WorkloadDeleted { name: "wiki".to_owned() });
+    assert_eq!(members(&story, "shop"), "mail proxy shop");
+    story.order(applied(project("proxy", true, &["front"])));
+    assert_eq!((members(&story, "mail").as_str(), members(&story, "shop").as_str()), ("", "shop proxy"));
+}
+
+#[test]
+fn a_project_of_release_0_3_follows_no_other() {
+    let mut story = Story::new();
+    story.order(applied(project("new", true, &["front"])));
+    story.order(applied(project("old", false, &["front"])));
+    story.order(applied(project("other", false, &["front"])));
+    assert_eq!(story.play.ledger.groups.members_with("new"), ["old", "new"]);
+}
+
+#[test]
+fn level_4_refuses_a_follower_with_a_volume() {
+    let mut story = Story::of_level_4().with_volume();
+    story.refusal(applied(member("web", Some(SERVICE), 3)));
+}
