@@ -49,8 +49,8 @@ impl Interface for Box<ComposeSpec> {
     }
 
     fn runs_same_program(&self, new: &Driver) -> bool {
-        // The services are in the files.
-        matches!(new, Driver::Compose(_))
+        // The services are in the files. Other rules rename all networks, and need a client that knows them.
+        matches!(new, Driver::Compose(project) if project.as_compose == self.as_compose)
     }
 
     fn awaited(&self, _spec: &WorkloadSpec) -> Option<Text> {

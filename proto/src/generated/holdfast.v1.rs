@@ -3418,6 +3418,9 @@ pub struct ExamineProjectRequest {
     /// The containers of this workload don't count as writers.
     #[prost(string, tag = "7")]
     pub workload: ::prost::alloc::string::String,
+    /// Names of networks whose settings are read.
+    #[prost(string, repeated, tag = "20")]
+    pub networks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExamineProjectResponse {
@@ -3448,6 +3451,12 @@ pub struct ExamineProjectResponse {
     /// All agents of the cluster know `ComposeSpec.as_compose`.
     #[prost(bool, tag = "8")]
     pub knows_as_compose: bool,
+    /// Those of the request that exist. Each has its settings in JSON, with the keys of a Compose file.
+    #[prost(btree_map = "string, string", tag = "20")]
+    pub networks: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExaminedSource {

@@ -9,6 +9,7 @@ pub mod differences;
 mod env_errors;
 mod error;
 pub mod mask;
+pub mod networks;
 pub mod plan;
 pub mod program;
 pub mod project;

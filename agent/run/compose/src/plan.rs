@@ -1,8 +1,12 @@
 //! Makes the complete Compose file for one instance on one host. No I/O, apart from `Version::load`.
 
 use crate::{
-    Error, checksum, config, mask, plain_name,
-    project::{Content, Installation, Mount, MountKind, Project, Service, anonymous_path, is_within},
+    Error, checksum, config, mask,
+    networks::Network,
+    plain_name,
+    project::{
+        Content, Definition, Installation, Mount, MountKind, Project, Service, anonymous_path, is_within,
+    },
 };
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use holdfast_mirror::Context as _;
@@ -78,6 +82,8 @@ pub struct Site {
     pub name_server: Option<Ipv4Addr>,
     /// The `logging` of a service that has none.
     pub logging: Value,
+    /// The host has another installation with the project's name, whose networks the services must not join.
+    pub has_namesake: bool,
 }
 
 /// An image that the engine has.
@@ -95,6 +101,8 @@ pub struct Plan {
     pub version: Version,
     pub node: String,
     pub services: BTreeMap<String, PlannedService>,
+    /// Those that keep their names, by their keys. They must exist before the containers are created.
+    pub networks: BTreeMap<String, Network>,
     /// The input of `docker compose create`.
     pub file: Value,
 }
@@ -145,16 +153,27 @@ impl Plan {
             planned.insert(name.to_owned(), plan);
             definitions.insert(name, definition);
         }
-        let networks = project.networks.iter().map(|(key, network)| {
-            let mut network = Value::from(network.clone());
-            if network["external"] != true {
-                add_labels(&mut network, site);
-            }
+        let named = project.named_networks().into_iter();
+        let named: BTreeMap<String, Network> = named
+            .filter(|(key, network)| !(site.has_namesake && project.has_default_name(key, network)))
+            .map(|(key, network)| (key.to_owned(), network))
+            .collect();
+        let networks = project.networks.iter().map(|(key, definition)| {
+            let network = match named.get(key) {
+                Some(network) => json!({ "name": network.name, "external": true }),
+                None => define_network(definition.clone(), site),
+            };
             (key.clone(), network)
         });
         let networks: Value = networks.collect();
         let file = json!({ "name": site.name, "services": definitions, "networks": networks, "volumes": project.volumes });
-        Self { file: config::escaped(file), services: planned, version, node: site.node.clone() }
+        Self {
+            file: config::escaped(file),
+            services: planned,
+            networks: named,
+            version,
+            node: site.node.clone(),
+        }
     }
 
     /// The paths in the data that the services mount, including the volumes of their images.
@@ -213,6 +232,17 @@ fn place(mount: Mount, version: &Version, site: &Site) -> PlacedMount {
         (_, None) => site.data.join(&mount.path),
     };
     PlacedMount { mount, source }
+}
+
+/// Unless it is external, it belongs to the instance, and has the instance's id in its name.
+fn define_network(mut definition: Definition, site: &Site) -> Value {
+    if definition.get("external").is_some_and(|external| external == true) {
+        return definition.into();
+    }
+    definition.remove("name");
+    let mut network = definition.into();
+    add_labels(&mut network, site);
+    network
 }
 
 fn networks_of(service: &Service) -> impl Iterator<Item = &String> {
@@ -296,10 +326,15 @@ fn add_labels(definition: &mut Value, site: &Site) {
 
 fn fingerprint(version: &Version, service: &Service, definition: &Value, image: &LocalImage) -> String {
     let project = &version.project;
-    let networks: Vec<_> = networks_of(service).map(|key| project.networks.get(key)).collect();
+    // What was recorded of an external network matters only on a host that lacks it.
+    let relevant = |network: &Definition| match network.get("external") {
+        Some(external) if external == true => json!(network.get("name")),
+        _ => json!(network),
+    };
+    let networks: Vec<_> = networks_of(service).map(|key| project.networks.get(key).map(relevant)).collect();
     let writable = service.mounts.values().filter(|mount| mount.kind == MountKind::WritableFile);
     let files: Vec<String> = writable.map(|mount| version.checksum_of(&mount.path)).collect();
-    checksum(json!([definition, image.id, networks, files]).to_string().as_bytes())
+    checksum(json!([definition, image.id, networks, files, service.container_name]).to_string().as_bytes())
 }
 
 #[cfg(test)]

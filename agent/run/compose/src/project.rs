@@ -95,6 +95,9 @@ pub struct Service {
     pub mounts: BTreeMap<String, Mount>,
     /// For each port that the ledger assigns, the positions in the `ports` of `definition` that get it.
     pub assigned_ports: BTreeMap<String, Vec<usize>>,
+    /// Only with `Project::as_compose`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub container_name: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -50,6 +50,7 @@ pub enum Error {
         service: String,
         target: String,
     },
+    Network(Text),
     /// The text is from `reason`.
     EngineGone(Text),
 }
@@ -86,6 +87,7 @@ impl ToText for Error {
             Self::OriginalRuns(project) => compose::ORIGINAL_RUNS.with(&[project]),
             Self::NoDestination { service, target } => compose::NO_DESTINATION.with(&[service, target]),
             Self::PathInUse(container, path) => compose::PATH_IN_USE.with(&[container, &path.display()]),
+            Self::Network(why) => why.clone(),
             Self::EngineGone(why) => compose::ENGINE_GONE.with(&[why]),
             Self::Settings(_) => self.to_string().into(),
         }

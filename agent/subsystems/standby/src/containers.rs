@@ -25,6 +25,8 @@ pub struct NoAnswer;
 pub struct ProjectNeeds {
     pub subnets: Vec<String>,
     pub devices: Vec<PathBuf>,
+    /// The networks that it would use as they are, or would replace.
+    pub networks: Vec<String>,
 }
 
 impl ProjectNeeds {
@@ -36,9 +38,10 @@ impl ProjectNeeds {
     }
 
     fn of(project: &Project) -> Self {
-        let created =
-            project.networks.values().filter(|network| network.get("external").is_none_or(|is| is != true));
-        let pools = created.filter_map(|network| network.get("ipam")?["config"].as_array()).flatten();
+        let created = project.networks.iter().filter(|(key, network)| {
+            network.get("external").is_none_or(|is| is != true) || project.has_fixed_address_in(key)
+        });
+        let pools = created.filter_map(|(_, network)| network.get("ipam")?["config"].as_array()).flatten();
         let started = project.services.values().filter(|service| service.replicas > 0);
         // Older versions of Compose write a device as "SOURCE:TARGET".
         let devices = started
@@ -47,6 +50,7 @@ impl ProjectNeeds {
         Self {
             subnets: pools.filter_map(|pool| pool["subnet"].as_str()).map(str::to_owned).collect(),
             devices: devices.filter(|source| source.starts_with('/')).map(PathBuf::from).collect(),
+            networks: project.named_networks().into_values().map(|network| network.name).collect(),
         }
     }
 }
@@ -128,7 +132,9 @@ impl Engine {
         if needs.subnets.is_empty() {
             return Ok(None);
         }
-        Ok(taken_subnet(workload, &needs.subnets, self.networks().await?))
+        let mut others = self.networks().await?.to_vec();
+        others.retain(|network| !needs.networks.contains(&network.name));
+        Ok(taken_subnet(workload, &needs.subnets, &others))
     }
 }
 

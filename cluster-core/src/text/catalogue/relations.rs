@@ -18,4 +18,6 @@ templates! {
     4912 NO_TARGET_FOR_GROUP "{0} moves with its group ({1}), so it needs a host that can run all of them and has \
         up-to-date copies; `holdfast workload show` says what each host lacks"
     4913 MEMBER_AT_RISK "{0} of its group is at risk"
+    4914 NETWORK_NOT_CREATED "the network {0} can't be created: {1}"
+    4915 NETWORK_IN_USE "the network {0} can't be changed while the container {1} uses it; stop that project first"
 }

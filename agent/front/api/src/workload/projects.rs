@@ -77,10 +77,11 @@ async fn examine_here(
     api: &Api,
     request: v1::ExamineProjectRequest,
 ) -> Result<v1::ExamineProjectResponse, Status> {
-    let v1::ExamineProjectRequest { workload, file, project, images, paths, volumes, .. } = request;
+    let v1::ExamineProjectRequest { workload, file, project, images, paths, volumes, networks, .. } = request;
     let images =
         Vec::<PinnedImage>::from_wire(&images).map_err(|why| errors::invalid("INVALID", why.to_string()))?;
-    let found = project::examine(Question { workload, file, project, images, paths, volumes }).await;
+    let found =
+        project::examine(Question { workload, file, project, images, paths, volumes, networks }).await;
     let found = found.map_err(|error| engine_failed(api, &error))?;
     let images = found.images.into_iter();
     let images = images.map(|(image, problem)| v1::ExaminedImage {
@@ -112,6 +113,7 @@ async fn examine_here(
         containers: containers.collect(),
         paths: found.paths.into_iter().map(source).collect(),
         volumes: found.volumes.into_iter().map(source).collect(),
+        networks: found.networks,
         knows_as_compose: api.backend.read(|ledger| ledger.may_use(cluster_core::ledger::Feature::Groups)),
     })
 }

@@ -124,9 +124,11 @@ impl Translator<'_> {
             let mut definition = without_extensions(network);
             if network["external"] == true {
                 let name = text(&network["name"]);
-                self.warn(format!("the external network {name} doesn't move; create it on each host"));
+                if !self.options.as_compose {
+                    self.warn(format!("the external network {name} doesn't move; create it on each host"));
+                }
                 self.result.external_networks.insert(name.to_owned());
-            } else {
+            } else if !self.options.as_compose {
                 definition.remove("name");
             }
             if network["driver"] == "overlay" {
@@ -134,6 +136,11 @@ impl Translator<'_> {
                 definition.retain(|key, _| !["driver", "driver_opts", "attachable"].contains(&key.as_str()));
             }
             addresses::separate_dynamic(key, &mut definition, &self.config.resolved["services"]);
+            if self.options.as_compose && crate::networks::Network::read(&definition).is_none() {
+                self.refuse(format!(
+                    "network {key} has a setting in an unknown form; write its options as strings"
+                ));
+            }
             self.result.project.networks.insert(key.clone(), definition);
         }
     }

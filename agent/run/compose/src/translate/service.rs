@@ -22,6 +22,10 @@ impl Translator<'_> {
             replicas: u32::try_from(replicas).unwrap_or(u32::MAX),
             completes: completes(written),
             depends_on: self.dependencies(written),
+            container_name: written["container_name"]
+                .as_str()
+                .filter(|_| self.options.as_compose)
+                .map(str::to_owned),
             ..Service::default()
         };
         for (key, value) in fields(written).filter(|(_, value)| !value.is_null()) {

@@ -1,6 +1,6 @@
 //! Starts, observes, probes and stops the containers of one instance.
 
-use super::SERVICE_LABEL;
+use super::{NUMBER_LABEL, SERVICE_LABEL};
 use crate::{
     cgroup::group_of,
     check::{CheckedContainer, ask},
@@ -28,8 +28,8 @@ use holdfast_compose::{
 use holdfast_guard::guard::check::Answer;
 use jiff::{SignedDuration, Timestamp};
 use std::{
-    collections::{BTreeSet, HashMap},
-    sync::Arc,
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 use tokio::{
@@ -46,19 +46,45 @@ const EVENT_WITHIN: Duration = Duration::from_millis(300);
 pub struct Containers {
     pub docker: Docker,
     pub settings: Arc<Settings>,
+    /// A name may pass to a container of another instance, so each request names an id (ADR 0003).
+    ids: Arc<Mutex<BTreeMap<Key, String>>>,
 }
 
 /// The result of a start.
 pub struct Started {
     pub launch: Launch,
+    /// `None` if the container is missing, or the engine doesn't answer.
+    pub id: Option<String>,
     pub names: Option<NameService>,
     pub is_missing: bool,
 }
 
 impl Containers {
-    /// As Compose names it.
-    pub fn name(&self, key: &Key) -> String {
-        format!("{}-{}-{}", self.settings.name, key.service, key.number)
+    pub fn new(docker: Docker, settings: Settings) -> Self {
+        Self { docker, settings: Arc::new(settings), ids: Arc::default() }
+    }
+
+    fn ids(&self) -> MutexGuard<'_, BTreeMap<Key, String>> {
+        self.ids.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Finds the container by the labels of this instance. Fails with the status 404 if there is none.
+    async fn inspect(&self, key: &Key) -> Result<ContainerInspectResponse, EngineError> {
+        let known = self.ids().get(key).cloned();
+        if let Some(id) = known {
+            match ask(self.docker.inspect_container(&id, None)).await {
+                Err(error) if has_status(&error, 404) => drop(self.ids().remove(key)),
+                found => return found,
+            }
+        }
+        let own = vec![format!("{SERVICE_LABEL}={}", key.service), format!("{NUMBER_LABEL}={}", key.number)];
+        let listed = ask(discard::containers(&self.docker, &[self.labels(), own].concat())).await?;
+        let Some(id) = listed.into_iter().find_map(|container| container.id) else {
+            let message = format!("service {} has no container", key.service);
+            return Err(EngineError::DockerResponseServerError { status_code: 404, message });
+        };
+        self.ids().insert(key.clone(), id.clone());
+        ask(self.docker.inspect_container(&id, None)).await
     }
 
     /// The filter for what belongs to this instance.
@@ -73,13 +99,14 @@ impl Containers {
 
     /// `stop_within`: it may still run, and gets this time to stop first.
     pub async fn start(&self, key: &Key, stop_within: Option<Duration>, uses_name_server: bool) -> Started {
-        let name = self.name(key);
         if let Some(limit) = stop_within {
-            self.stop(&name, limit).await;
+            self.stop(key, limit).await;
         }
         let mut names = None;
+        let mut found_id = None;
         let start = async {
-            let id = ask(self.docker.inspect_container(&name, None)).await?.id.unwrap_or_default();
+            let id = self.inspect(key).await?.id.unwrap_or_default();
+            found_id = Some(id.clone());
             names = uses_name_server.then(|| NameService::of_project(&self.settings)).flatten();
             match &mut names {
                 Some(names) => names.open_during(&id, self.docker.start_container(&id, None)).await,
@@ -100,12 +127,12 @@ impl Containers {
             Err(error @ EngineError::DockerResponseServerError { .. }) => Launch::Refused(reason(&error)),
             Err(_) => Launch::EngineAway,
         };
-        Started { launch, names, is_missing }
+        Started { launch, id: found_id, names, is_missing }
     }
 
     /// `may_complete`: it matters who has stopped it.
     pub async fn observe(&self, key: Key, may_complete: bool) -> Result<Event, EngineError> {
-        let found = match ask(self.docker.inspect_container(&self.name(&key), None)).await {
+        let found = match self.inspect(&key).await {
             Err(error) if has_status(&error, 404) => return Ok(Event::Removed(key)),
             found => found?,
         };
@@ -157,9 +184,8 @@ impl Containers {
 
     /// Runs the command of the container's health check.
     pub async fn probe(&self, key: &Key, hidden: &[String]) -> Probe {
-        let name = self.name(key);
-        let found = ask(self.docker.inspect_container(&name, None)).await;
-        let config = found.ok().and_then(|found| found.config).unwrap_or_default();
+        let found = self.inspect(key).await.unwrap_or_default();
+        let config = found.config.unwrap_or_default();
         let check = config.healthcheck.unwrap_or_default();
         let command = match check.test.as_deref() {
             Some([kind, words @ ..]) if kind == "CMD" => words.to_vec(),
@@ -173,7 +199,7 @@ impl Containers {
         let cgroup = self.settings.cgroup_parent.as_deref().map(crate::cgroup::path_of).unwrap_or_default();
         let container = CheckedContainer {
             socket: crate::client::socket(&self.settings),
-            name,
+            name: found.id.unwrap_or_default(),
             cgroup,
             secrets: Vec::new(),
         };
@@ -193,8 +219,7 @@ impl Containers {
             let stops = group.into_iter().filter(|name| services.contains(*name)).flat_map(|name| {
                 let service = &project.services[name];
                 (1..=service.replicas).map(move |number| async move {
-                    self.stop(&self.name(&Key { service: name.to_owned(), number }), self.stop_time(service))
-                        .await;
+                    self.stop(&Key { service: name.to_owned(), number }, self.stop_time(service)).await;
                 })
             });
             join_all(stops).await;
@@ -216,10 +241,10 @@ impl Containers {
     }
 
     /// Returns once the container has exited, or the engine has had enough time to kill it.
-    async fn stop(&self, name: &str, limit: Duration) {
+    async fn stop(&self, key: &Key, limit: Duration) {
         let exited = async {
             loop {
-                match ask(self.docker.inspect_container(name, None)).await {
+                match self.inspect(key).await {
                     Ok(found) if found.state.as_ref().is_some_and(|state| state.running != Some(true)) => {
                         return;
                     }
@@ -229,7 +254,13 @@ impl Containers {
             }
         };
         let stop = async {
-            follow::stop(&self.docker, name, self.settings.stop().signal, limit).await;
+            let id = loop {
+                match self.inspect(key).await {
+                    Ok(found) => break found.id.unwrap_or_default(),
+                    Err(_) => sleep(RETRY_AFTER).await,
+                }
+            };
+            follow::stop(&self.docker, &id, self.settings.stop().signal, limit).await;
             std::future::pending().await
         };
         let _guard_kills_it = timeout(limit + STOP_MARGIN, async {

@@ -37,6 +37,7 @@ pub struct Question {
     pub images: Vec<PinnedImage>,
     pub paths: Vec<String>,
     pub volumes: Vec<String>,
+    pub networks: Vec<String>,
 }
 
 #[derive(Default)]
@@ -47,6 +48,8 @@ pub struct Findings {
     pub containers: Vec<ExistingContainer>,
     pub paths: BTreeMap<String, ExistingSource>,
     pub volumes: BTreeMap<String, ExistingSource>,
+    /// The settings of each, as JSON.
+    pub networks: BTreeMap<String, String>,
 }
 
 /// The fields are those of `ExaminedSource`.
@@ -79,6 +82,11 @@ pub async fn examine(question: Question) -> Result<Findings, Error> {
     let socket = Some(find_socket()).filter(|socket| socket.exists()).ok_or(Error::NoDocker)?;
     let docker = connect(&socket).await.map_err(Error::Engine)?;
     let mut findings = Findings::default();
+    for name in question.networks {
+        if let Some(found) = super::networks::find(&docker, &name).await? {
+            findings.networks.insert(name, serde_json::json!(found).to_string());
+        }
+    }
     let mut originals = Vec::new();
     if !question.project.is_empty() {
         findings.project = original::project_of(&docker, &question.file).await?.unwrap_or(question.project);
@@ -205,7 +213,7 @@ pub async fn examine_host(project: &ComposeSpec) -> Result<HostState, Error> {
         return Ok(HostState::Unfit(compose::NEEDS_DOCKER.text()));
     }
     let docker = connect(&engine.socket).await.map_err(Error::Engine)?;
-    for network in &project.external_networks {
+    for network in project.external_networks.iter().filter(|name| !project.networks.contains(name)) {
         match docker.inspect_network(network, None).await {
             Err(error) if has_status(&error, 404) => {
                 return Ok(HostState::Unfit(compose::NETWORK_MISSING.with(&[network])));

@@ -1,6 +1,6 @@
 //! Returns a project to Docker Compose on this host: copies its data into Compose's own volumes and directories.
 
-use super::{images, original, volumes, writers::Writers};
+use super::{images, names, original, volumes, writers::Writers};
 use crate::{
     engine::{connect, find_socket},
     error::Error,
@@ -52,11 +52,35 @@ impl GiveBack {
             return Err(Error::OriginalRuns(project.name));
         }
         name_images(&docker, &project).await?;
+        names::release(&docker, workload).await?;
+        let prepared =
+            Self::create_containers(&docker, request, project.clone(), workload, data, &earlier).await;
+        if prepared.is_err() {
+            names::give(&docker, &project, workload, true).await;
+        }
+        prepared
+    }
+
+    /// Gives the containers of the workload their names again, which Compose's new containers have taken.
+    pub async fn abandon(&self) {
+        if let Ok(docker) = connect(&find_socket()).await {
+            names::give(&docker, &self.project, &self.workload, true).await;
+        }
+    }
+
+    async fn create_containers(
+        docker: &Docker,
+        request: &Request,
+        project: Project,
+        workload: &str,
+        data: &Path,
+        earlier: &[original::Original],
+    ) -> Result<Self, Error> {
         let program = Program::find()?;
         run(request.command(&program), &["create", "--force-recreate", "--no-build", "--pull=never"]).await?;
         let mut found = BTreeMap::new();
         // The containers of services that the files no longer have are still there.
-        let mut created = original::find(&docker, &project.name).await?;
+        let mut created = original::find(docker, &project.name).await?;
         created.retain(|container| earlier.iter().all(|old| old.id() != container.id()));
         for container in &created {
             let Some(service) = project.services.get(container.service()) else { continue };
@@ -88,7 +112,7 @@ impl GiveBack {
         }
         // A directory comes before what is in it.
         let mut sources = BTreeMap::new();
-        let writers = Writers::find(&docker, workload, &[]).await?;
+        let writers = Writers::find(docker, workload, &[]).await?;
         for (destination, source) in found {
             if let Some(container) = writers.of(&destination) {
                 return Err(Error::PathInUse(container, destination));
@@ -153,6 +177,14 @@ impl GiveBack {
 
     /// The project's directory may have been replaced, so Compose gets no file.
     pub async fn start(&self) -> Result<(), Error> {
+        let docker = connect(&find_socket()).await.map_err(Error::Engine)?;
+        let created = original::find(&docker, &self.project.name).await?;
+        let is_needed = |one: &&original::Original| self.project.services.contains_key(one.service());
+        if created.iter().filter(is_needed).any(names::is_set_aside) {
+            let why =
+                "the workload has restarted meanwhile, and has taken the containers out of their networks";
+            return Err(io::Error::other(why).into());
+        }
         let mut command = self.program.command();
         command.current_dir("/").arg(format!("--project-name={}", self.project.name));
         run(command, &["start"]).await

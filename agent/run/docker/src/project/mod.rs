@@ -9,6 +9,8 @@ mod examine;
 mod give_back;
 pub(crate) mod images;
 mod imports;
+mod names;
+mod networks;
 mod original;
 mod output;
 mod provision;
@@ -38,6 +40,7 @@ pub const PREPARE_COMMAND: &str = "compose-prepare";
 
 /// Compose's own labels.
 const PROJECT_LABEL: &str = "com.docker.compose.project";
+const NUMBER_LABEL: &str = "com.docker.compose.container-number";
 pub(crate) const SERVICE_LABEL: &str = "com.docker.compose.service";
 
 /// One instance of a project. Contains no secrets.

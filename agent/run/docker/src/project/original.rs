@@ -21,6 +21,10 @@ impl Original {
         self.0.id.as_deref().unwrap_or_default()
     }
 
+    pub fn name(&self) -> &str {
+        self.0.name.as_deref().unwrap_or_default().trim_start_matches('/')
+    }
+
     pub fn service(&self) -> &str {
         self.label(SERVICE_LABEL)
     }

@@ -1,6 +1,12 @@
 //! Provides everything that the containers of a plan need, and has Compose create them. It starts none.
 
-use super::{ProjectSettings, containers::Containers, images, original};
+use super::{
+    ProjectSettings,
+    containers::Containers,
+    images,
+    networks::{self, NETWORK_LABEL},
+    original,
+};
 use crate::{
     client::{delete, socket},
     container::{LABEL, LOG_FILE_SIZE, LOG_FILES, WORKLOAD_LABEL},
@@ -32,16 +38,18 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
+use tokio::sync::OnceCell;
 
 /// Creating a container may copy its whole image.
 const CREATE_WITHIN: Duration = Duration::from_secs(600);
-const NETWORK_LABEL: &str = "com.docker.compose.network";
 
 #[derive(Clone)]
 pub struct Provider {
     pub containers: Containers,
     pub(super) settings: Arc<ProjectSettings>,
     site: Arc<Site>,
+    /// Found once, because all services of an instance must be in the same networks.
+    has_namesake: Arc<OnceCell<bool>>,
     storage: Arc<Mutex<Storage>>,
 }
 
@@ -65,11 +73,13 @@ impl Provider {
             ports: settings.ports.clone(),
             name_server: NameService::of_project(client).map(|_| names::SERVER),
             logging: json!({ "driver": "json-file", "options": { "max-size": LOG_FILE_SIZE, "max-file": LOG_FILES } }),
+            has_namesake: false,
         };
         Ok(Self {
-            containers: Containers { docker: docker.clone(), settings: Arc::new(client.clone()) },
+            containers: Containers::new(docker.clone(), client.clone()),
             settings: Arc::new(settings.clone()),
             site: Arc::new(site),
+            has_namesake: Arc::default(),
             storage: Arc::new(Mutex::new(storage)),
         })
     }
@@ -142,7 +152,29 @@ impl Provider {
             }
             local.insert(name.clone(), images::describe(&found, &pinned.name));
         }
-        Ok(Arc::new(Plan::new(version, &self.site, &local)))
+        let has_namesake =
+            *self.has_namesake.get_or_try_init(|| self.find_namesake(&version.project)).await?;
+        Ok(Arc::new(Plan::new(version, &Site { has_namesake, ..Site::clone(&self.site) }, &local)))
+    }
+
+    fn has_originals(&self, project: &Project) -> bool {
+        project.original.as_ref().is_some_and(|original| original.node == self.settings.node)
+    }
+
+    /// Whether this host has containers of another installation with the project's name.
+    async fn find_namesake(&self, project: &Project) -> Result<bool, Error> {
+        if !project.as_compose || self.has_originals(project) {
+            return Ok(false);
+        }
+        let found =
+            !original::find(self.docker(), &project.name).await?.iter().all(super::names::is_set_aside);
+        if found {
+            say(&format!(
+                "this host has another project named {}, so the default networks get other names",
+                project.name
+            ));
+        }
+        Ok(found)
     }
 
     /// An image that wasn't recorded at `apply` stays what it was at its first start.
@@ -168,7 +200,7 @@ impl Provider {
         if self.awaits_adoption(project).await? {
             return self.adopt(plan).await;
         }
-        if project.original.as_ref().is_some_and(|original| original.node == self.settings.node)
+        if self.has_originals(project)
             && original::find(self.docker(), &project.name).await?.iter().any(original::Original::runs)
         {
             return Err(Error::OriginalRuns(project.name.clone()));
@@ -190,7 +222,7 @@ impl Provider {
         say("stopping the original containers, and copying what they have written since");
         let takeover = async {
             original::stop(self.docker(), &originals, project).await?;
-            if project.has_fixed_networks() {
+            if project.has_fixed_networks() && !project.as_compose {
                 original::remove_networks(self.docker(), &project.name).await?;
             }
             let fresh = self.create(plan, &all).await?;
@@ -246,7 +278,24 @@ impl Provider {
         let copied = self.pending_imports(project).await?;
         self.with_storage(move |storage| storage.commit(&committed)).await?;
         self.mark_originals(project, &copied).await;
+        self.give_names(project).await;
         Ok(())
+    }
+
+    async fn give_names(&self, project: &Project) {
+        super::names::give(self.docker(), project, &self.settings.workload, self.has_originals(project))
+            .await;
+    }
+
+    /// Creates the containers again that someone has removed.
+    pub async fn replace_missing(&self, plan: &Plan) -> Result<(), Error> {
+        self.create_missing(plan).await?;
+        self.give_names(&plan.version.project).await;
+        Ok(())
+    }
+
+    pub async fn check_networks(&self, present: &Plan, next: &Plan) -> Result<(), Error> {
+        networks::check_changes(self.docker(), present, next, &self.settings.workload).await
     }
 
     /// Saves and reports what was changed on this host in the read-only files of `plan`.
@@ -365,7 +414,9 @@ impl Provider {
         self.compose(plan, &["config", "--quiet"]).await
     }
 
-    pub async fn create_missing(&self, plan: &Plan) -> Result<(), Error> {
+    async fn create_missing(&self, plan: &Plan) -> Result<(), Error> {
+        let installation = &self.settings.installation.0;
+        networks::provide(self.docker(), plan, installation.parent().unwrap_or(installation)).await?;
         self.compose(plan, &["create", "--no-recreate", "--no-build"]).await
     }
 

@@ -131,7 +131,7 @@ impl Supervision {
         loop {
             self.observe().await?;
             if std::mem::take(&mut self.lacks_container)
-                && let Err(error) = self.provider.create_missing(&self.plan).await
+                && let Err(error) = self.provider.replace_missing(&self.plan).await
             {
                 say(&error.to_string());
             }
@@ -235,14 +235,14 @@ impl Supervision {
         }
     }
 
-    fn launched(&mut self, key: Key, Started { mut launch, names, is_missing }: Started) {
+    fn launched(&mut self, key: Key, Started { mut launch, id, names, is_missing }: Started) {
         self.lacks_container |= is_missing;
         self.observed_at = None;
         self.names.remove(&key);
         match &mut launch {
             Launch::Started => {
                 self.names.extend(names.map(|names| (key.clone(), names)));
-                self.copy_output(&key);
+                self.copy_output(&key, id.unwrap_or_default());
             }
             Launch::Refused(why) => *why = std::mem::take(why).filtered(|why| self.mask().text(why)),
             Launch::EngineAway => {}
@@ -254,7 +254,7 @@ impl Supervision {
         Mask::new(&self.plan.version.project.hidden)
     }
 
-    fn copy_output(&mut self, key: &Key) {
+    fn copy_output(&mut self, key: &Key, id: String) {
         let definition = &self.plan.version.project.services[&key.service].definition;
         if definition.get("logging").is_some_and(|logging| logging["driver"] == "none") {
             return;
@@ -265,11 +265,7 @@ impl Supervision {
             .entry(key.clone())
             .or_insert_with(|| Arc::new(Mutex::new(Output::new(lines))))
             .clone();
-        self.copiers.spawn(output::follow(
-            self.containers().docker.clone(),
-            self.containers().name(key),
-            output,
-        ));
+        self.copiers.spawn(output::follow(self.containers().docker.clone(), id, output));
     }
 
     pub(super) async fn finish_launches(&mut self) {

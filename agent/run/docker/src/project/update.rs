@@ -89,7 +89,8 @@ impl Supervision {
             self.finish_update(Ok(()));
             return Ok(());
         }
-        if let Err(error) = self.provider.save_edits(&earlier).await {
+        let checked = self.provider.check_networks(&earlier, &next).await;
+        if let Err(error) = checked.and(self.provider.save_edits(&earlier).await) {
             self.finish_update(Err(error.to_text()));
             return Ok(());
         }

@@ -202,6 +202,8 @@ impl Draft {
                 .notes
                 .extend(renamed.values().map(|source| format!("{source} was renamed, and keeps its data")));
         }
+        super::networks::complete(client, &mut translation, &self.spec.name, earlier.as_ref(), &found.node)
+            .await?;
         images::pin(&mut translation, earlier.as_ref(), args.pull, &found);
         site.adopt(&mut translation, &target, &found);
         let imports::Planned { bytes: imported_bytes, replaces_data, is_unproven } =

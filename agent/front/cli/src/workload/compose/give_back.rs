@@ -51,7 +51,10 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
     let data = Path::new(spec.data_directory().unwrap_or_default());
     let give_back =
         GiveBack::prepare(&request, project, &name, data).await.map_err(|error| unchanged(&error))?;
-    give_back.copy().map_err(|error| unchanged(&error))?;
+    if let Err(error) = give_back.copy() {
+        give_back.abandon().await;
+        return Err(unchanged(&error));
+    }
 
     let stopping =
         client.stop_workload(StopWorkloadRequest { name: name.clone(), accept_loss: false }).await?;
@@ -68,7 +71,7 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
     }
     give_back.start().await.map_err(|error| {
         CliError::Failed(format!(
-            "the data was given back, but {}; run `docker compose up -d`",
+            "the data was given back, but {}; run `docker compose up -d --force-recreate`",
             clean(&error.to_string())
         ))
     })?;

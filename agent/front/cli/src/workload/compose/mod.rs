@@ -8,6 +8,7 @@ pub(super) mod give_back;
 mod images;
 mod imports;
 mod mismatch;
+mod networks;
 pub(super) mod show;
 mod spec;
 mod stored;

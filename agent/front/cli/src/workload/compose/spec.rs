@@ -3,7 +3,7 @@
 use cluster_core::ledger::{
     ComposeSource, ComposeSpec, Driver, FileSource, FileSpec, PortProtocol, WorkloadSpec,
 };
-use holdfast_compose::{project::Installation, translate::Translation};
+use holdfast_compose::{networks::Network, project::Installation, translate::Translation};
 
 /// Only the client reads the installed files. It gives the containers copies with the right modes.
 const INSTALLED_MODE: u32 = 0o600;
@@ -28,11 +28,14 @@ pub fn complete(
         spec.ports.insert(name, number);
     }
     let project = translation.project;
+    let created = project.named_networks().into_values().filter(Network::is_created_by_holdfast);
+    let networks = created.map(|network| network.name).collect();
     spec.driver = Driver::Compose(Box::new(ComposeSpec {
         source,
         images: project.services.into_iter().map(|(name, service)| (name, service.image)).collect(),
         host_paths: project.host_paths.into_iter().collect(),
         external_networks: translation.external_networks.into_iter().collect(),
+        networks,
         as_compose: project.as_compose,
         ..ComposeSpec::default()
     }));
