@@ -82,7 +82,15 @@ pub const VERSIONS_MAX: usize = 10;
 pub const SECRET_BYTES: usize = 64 << 10;
 /// The number of secrets, and their encrypted size together. Further ones are refused.
 pub const SECRETS_MAX: usize = 1_000;
-pub const SECRETS_BYTES: usize = 4 << 20;
+pub const SECRETS_BYTES: usize = 32 << 20;
+/// The same size before feature level 5.
+pub const SECRETS_BYTES_OF_LEVEL_4: usize = 4 << 20;
+/// The names of the secrets with the versions of Compose projects begin with this.
+pub const PROJECT_SECRET_PREFIX: &str = "compose.";
+/// An interpreted Compose project, and its secret, which is compressed and must fit into one entry. A larger one is refused.
+/// Before feature level 5, `SECRET_BYTES` applies.
+pub const PROJECT_BYTES: usize = 8 << 20;
+pub const PROJECT_SECRET_BYTES: usize = 960 << 10;
 /// The earlier values of one secret that are kept for services. Beyond that, the oldest one is dropped with an event.
 pub const EARLIER_VALUES_MAX: usize = 6;
 /// How long an instance must serve after its start with a new value of a secret, before the earlier value is dropped.

@@ -162,6 +162,8 @@ features! {
         Groups,
         /// Hosts report differences from the running host, unreplicated writes and changed files.
         HostObservations,
+        /// The secret of a Compose project may be larger than other secrets, and all secrets together have more room.
+        LargeProjects,
         /// A service keeps the last good values of its secrets until it has accepted the new ones.
         LastGoodSecrets,
         /// An order to restore a snapshot lasts until an instance has started with that snapshot.

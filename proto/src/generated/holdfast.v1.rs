@@ -3421,6 +3421,16 @@ pub struct ExamineProjectRequest {
     /// Names of networks whose settings are read.
     #[prost(string, repeated, tag = "20")]
     pub networks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Absolute paths and names of volumes whose kind is wanted. They aren't measured.
+    #[prost(string, repeated, tag = "8")]
+    pub surveyed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The paths and names of volumes that are searched for edits. Each has the path of its live files, which is empty if
+    /// these are on another node.
+    #[prost(btree_map = "string, string", tag = "9")]
+    pub originals: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExamineProjectResponse {
@@ -3457,6 +3467,61 @@ pub struct ExamineProjectResponse {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// For each entry of the request.
+    #[prost(btree_map = "string, message", tag = "9")]
+    pub surveyed: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        SurveyedSource,
+    >,
+    /// For each of the `originals` that exists.
+    #[prost(btree_map = "string, message", tag = "10")]
+    pub edits: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        OriginalEdits,
+    >,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SurveyedSource {
+    #[prost(enumeration = "SurveyedKind", tag = "1")]
+    pub kind: i32,
+    /// For `SURVEYED_KIND_NOT_MOUNTED` and `SURVEYED_KIND_CONTAINS_NETWORK_MOUNT`.
+    #[prost(string, tag = "2")]
+    pub mount_point: ::prost::alloc::string::String,
+    /// For `SURVEYED_KIND_NETWORK_VOLUME`.
+    #[prost(btree_map = "string, string", tag = "3")]
+    pub driver_options: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+/// What has happened to a volume or directory since the workload has copied it in.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OriginalEdits {
+    /// False if the workload hasn't copied it in on this node. Then all of its files count as changed.
+    #[prost(bool, tag = "1")]
+    pub was_copied: bool,
+    /// Whether its files were compared with the live ones.
+    #[prost(bool, tag = "2")]
+    pub was_compared: bool,
+    /// The first of the files that were changed or added, and their number. The paths are relative.
+    #[prost(string, repeated, tag = "3")]
+    pub changed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint64, tag = "4")]
+    pub changed_count: u64,
+    /// The same for what was deleted.
+    #[prost(string, repeated, tag = "5")]
+    pub removed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint64, tag = "6")]
+    pub removed_count: u64,
+    /// The services have written nothing there, so the changed files can replace the live ones.
+    #[prost(bool, tag = "7")]
+    pub may_be_carried: bool,
+    /// A running container outside the workload that may write it.
+    #[prost(string, optional, tag = "8")]
+    pub writer: ::core::option::Option<::prost::alloc::string::String>,
+    /// Why it couldn't be searched.
+    #[prost(string, optional, tag = "9")]
+    pub problem: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExaminedSource {
@@ -3480,6 +3545,13 @@ pub struct ExaminedSource {
     pub new_files: u64,
     #[prost(message, optional, tag = "7")]
     pub written_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// Set for a directory.
+    #[prost(uint32, optional, tag = "8")]
+    pub mode: ::core::option::Option<u32>,
+    #[prost(uint32, tag = "9")]
+    pub uid: u32,
+    #[prost(uint32, tag = "10")]
+    pub gid: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExaminedImage {
@@ -3757,6 +3829,59 @@ impl LogEnd {
             "LOG_END_FAILED" => Some(Self::Failed),
             "LOG_END_REMOVED" => Some(Self::Removed),
             "LOG_END_MOVED" => Some(Self::Moved),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum SurveyedKind {
+    Unspecified = 0,
+    Missing = 1,
+    Directory = 2,
+    File = 3,
+    /// A socket, a pipe or a device.
+    Special = 4,
+    NetworkPath = 5,
+    NetworkVolume = 6,
+    /// A volume of a plugin, or on a device.
+    OtherVolume = 7,
+    /// Its file system is in /etc/fstab, and isn't mounted.
+    NotMounted = 8,
+    ContainsNetworkMount = 9,
+}
+impl SurveyedKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "SURVEYED_KIND_UNSPECIFIED",
+            Self::Missing => "SURVEYED_KIND_MISSING",
+            Self::Directory => "SURVEYED_KIND_DIRECTORY",
+            Self::File => "SURVEYED_KIND_FILE",
+            Self::Special => "SURVEYED_KIND_SPECIAL",
+            Self::NetworkPath => "SURVEYED_KIND_NETWORK_PATH",
+            Self::NetworkVolume => "SURVEYED_KIND_NETWORK_VOLUME",
+            Self::OtherVolume => "SURVEYED_KIND_OTHER_VOLUME",
+            Self::NotMounted => "SURVEYED_KIND_NOT_MOUNTED",
+            Self::ContainsNetworkMount => "SURVEYED_KIND_CONTAINS_NETWORK_MOUNT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SURVEYED_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "SURVEYED_KIND_MISSING" => Some(Self::Missing),
+            "SURVEYED_KIND_DIRECTORY" => Some(Self::Directory),
+            "SURVEYED_KIND_FILE" => Some(Self::File),
+            "SURVEYED_KIND_SPECIAL" => Some(Self::Special),
+            "SURVEYED_KIND_NETWORK_PATH" => Some(Self::NetworkPath),
+            "SURVEYED_KIND_NETWORK_VOLUME" => Some(Self::NetworkVolume),
+            "SURVEYED_KIND_OTHER_VOLUME" => Some(Self::OtherVolume),
+            "SURVEYED_KIND_NOT_MOUNTED" => Some(Self::NotMounted),
+            "SURVEYED_KIND_CONTAINS_NETWORK_MOUNT" => Some(Self::ContainsNetworkMount),
             _ => None,
         }
     }

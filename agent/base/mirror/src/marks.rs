@@ -19,9 +19,29 @@ const GIVEN_BACK_BY: &str = "trusted.holdfast.given-back-by";
 const CARRIED_OUT: &str = "user.holdfast.carried-out";
 
 pub fn set_copied(source: &Path, workload: &str) {
+    set_copied_at(source, workload, now_ns());
+}
+
+/// The workload has what was written to the source until `time_ns`.
+pub fn set_copied_at(source: &Path, workload: &str, time_ns: i64) {
     let _has_none = removexattr(source, GIVEN_BACK_BY);
-    set(source, COPIED_AT, &UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos().to_string());
+    set(source, COPIED_AT, &time_ns.to_string());
     set(source, COPIED_TO, workload);
+}
+
+/// In nanoseconds since 1970, as are all times of this module.
+#[must_use]
+pub fn now_ns() -> i64 {
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos().try_into().unwrap_or(i64::MAX)
+}
+
+/// When the source was copied in, or 0 if it wasn't.
+#[must_use]
+pub fn copied_at_ns(source: &Path) -> i64 {
+    // Release 0.3 has stored no time, but setting its mark has changed the source.
+    let marked_at = || source.metadata().ok().as_ref().map(changed_ns);
+    let stored = || get(source, COPIED_AT).and_then(|time| time.parse().ok());
+    copied_to(source).and_then(|_| stored().or_else(marked_at)).unwrap_or(0)
 }
 
 pub fn set_given_back(source: &Path, workload: &str) {
@@ -56,16 +76,12 @@ pub fn given_back_by(source: &Path) -> Option<String> {
 /// Measures a source, and counts the files that were written after it was copied in. Without that mark, all files count.
 pub fn survey(source: &Path, found: &mut FoundDirectory) -> Result<(), Error> {
     let top = Entry::existing(&source.canonicalize().at("read", source)?)?;
-    // Release 0.3 has stored no time, but setting its mark has changed the source.
-    let copied_at = || {
-        get(source, COPIED_AT).and_then(|time| time.parse().ok()).unwrap_or_else(|| changed_ns(&top.metadata))
-    };
-    let baseline_ns = copied_to(source).map_or(0, |_| copied_at());
+    let baseline_ns = copied_at_ns(source);
     if top.metadata.is_dir() {
         return count_new_files(&top, baseline_ns, &is_definition, found).map(drop);
     }
     add_to_summary(&mut found.summary, &top.metadata);
-    if nanoseconds(top.metadata.mtime(), top.metadata.mtime_nsec()) > baseline_ns {
+    if modified_ns(&top.metadata) > baseline_ns {
         found.new_files = 1;
         found.newest_file = source.file_name().unwrap_or_default().to_string_lossy().into_owned();
     }
@@ -73,7 +89,8 @@ pub fn survey(source: &Path, found: &mut FoundDirectory) -> Result<(), Error> {
 }
 
 /// A project may mount its own directory, where people continue to edit these files.
-fn is_definition(name: &str) -> bool {
+#[must_use]
+pub fn is_definition(name: &str) -> bool {
     let is_compose_file = name.contains("compose") && [".yaml", ".yml"].iter().any(|end| name.ends_with(end));
     !name.contains('/') && (is_compose_file || name == ".env")
 }
@@ -103,7 +120,13 @@ pub fn count_new_files(
     Ok(newest_ns)
 }
 
-fn changed_ns(file: &Metadata) -> i64 {
+#[must_use]
+pub fn modified_ns(file: &Metadata) -> i64 {
+    nanoseconds(file.mtime(), file.mtime_nsec())
+}
+
+#[must_use]
+pub fn changed_ns(file: &Metadata) -> i64 {
     nanoseconds(file.ctime(), file.ctime_nsec())
 }
 

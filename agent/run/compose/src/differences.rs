@@ -1,31 +1,40 @@
 //! Says what a new version changes. It names keys, and never values.
 
-use crate::project::{ANONYMOUS, File, Mount, MountKind, Project, Service, Source, is_within, place_of};
+use crate::{
+    listing,
+    project::{ANONYMOUS, EDITS_KEY, File, Mount, MountKind, Project, Service, Source, is_within, place_of},
+};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// One line for each service that is added, removed or replaced.
+/// Says which services are added, removed or replaced. Services with the same change share a line.
 #[must_use]
 pub fn between(old: &Project, new: &Project) -> Vec<String> {
-    let mut lines = Vec::new();
+    let mut changes: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     let mut changed = BTreeSet::new();
     for name in new.services.keys() {
         if !old.services.contains_key(name) {
-            lines.push(format!("service {name} is added"));
+            changes.entry("added".to_owned()).or_default().push(name);
             continue;
         }
         let keys = changed_keys(old, new, name);
         if !keys.is_empty() {
-            lines.push(format!("service {name} is replaced, for its {}", keys.join(", ")));
+            changes.entry(format!("replaced (changed: {})", keys.join(", "))).or_default().push(name);
             changed.insert(name.clone());
         }
     }
-    for name in new.with_coupled(changed.clone()).difference(&changed) {
-        lines.push(format!("service {name} is replaced with a service that it depends on"));
+    let with_coupled = new.with_coupled(changed.clone());
+    for name in with_coupled.difference(&changed) {
+        changes.entry("replaced together with a dependency".to_owned()).or_default().push(name);
     }
-    let removed = old.services.keys().filter(|name| !new.services.contains_key(*name));
-    lines.extend(removed.map(|name| format!("service {name} is removed; its data is kept")));
-    lines
+    for name in old.services.keys().filter(|name| !new.services.contains_key(*name)) {
+        changes.entry("removed; the data is kept".to_owned()).or_default().push(name);
+    }
+    let line = |(change, names): (String, Vec<&str>)| match names[..] {
+        [name] => format!("service {name} is {change}"),
+        _ => format!("services {} are {change}", listing::all(&names)),
+    };
+    changes.into_iter().map(line).collect()
 }
 
 /// Says where a service gets other data than it has now. Compose would do the same without a word.
@@ -33,6 +42,7 @@ pub fn between(old: &Project, new: &Project) -> Vec<String> {
 pub fn of_data(old: &Project, new: &Project) -> Vec<String> {
     let (old_paths, new_paths) = (old.data_paths(), new.data_paths());
     let mut lines = Vec::new();
+    let mut copied_from_host = BTreeSet::new();
     for (name, after) in &new.services {
         let Some(before) = old.services.get(name) else { continue };
         for (target, mount) in &before.mounts {
@@ -51,11 +61,7 @@ pub fn of_data(old: &Project, new: &Project) -> Vec<String> {
         {
             let passed = before.list("volumes").find(|passed| passed["target"] == **target);
             if let Some(passed) = passed.filter(|_| new.imports.contains_key(&mount.path)) {
-                let source = passed["source"].as_str().unwrap_or(target);
-                lines.push(format!(
-                    "warning: if this update fails, the project stops, because a rollback would give service {name} {source} again, \
-                     without later writes"
-                ));
+                copied_from_host.insert(passed["source"].as_str().unwrap_or(target));
             } else if !old_paths.contains(mount.path.as_str()) && !new.imports.contains_key(&mount.path) {
                 lines.push(format!(
                     "service {name} gets a new volume at {target}, without the files that it has there now, except those in a \
@@ -63,6 +69,13 @@ pub fn of_data(old: &Project, new: &Project) -> Vec<String> {
                 ));
             }
         }
+    }
+    if !copied_from_host.is_empty() {
+        lines.push(format!(
+            "warning: if this update fails, the project stops, because a rollback would mount the host's {} again, without \
+             later writes",
+            listing::all(&Vec::from_iter(copied_from_host))
+        ));
     }
     lines
 }
@@ -153,7 +166,8 @@ fn changed_keys(old: &Project, new: &Project, name: &str) -> Vec<String> {
     let (before, after) = (&old.services[name], &new.services[name]);
     let keys: BTreeSet<&String> = before.definition.keys().chain(after.definition.keys()).collect();
     let differs = |key: &&String| before.definition.get(*key) != after.definition.get(*key);
-    let mut changed: Vec<String> = keys.into_iter().filter(differs).cloned().collect();
+    let shown = |key: &String| if key == EDITS_KEY { "edited files".to_owned() } else { key.clone() };
+    let mut changed: Vec<String> = keys.into_iter().filter(differs).map(shown).collect();
     let networks = after.definition.get("networks").and_then(Value::as_object).into_iter().flatten();
     let others = [
         ("image", before.image != after.image),

@@ -1,6 +1,9 @@
 //! Why a project can't be read or started.
 
-use cluster_core::text::{Text, ToText, catalogue::compose};
+use cluster_core::text::{
+    Text, ToText,
+    catalogue::{compose, files},
+};
 use std::path::PathBuf;
 
 #[derive(Debug, thiserror::Error)]
@@ -19,6 +22,7 @@ pub enum Error {
         why: String,
     },
     HostPathMissing(String),
+    HostPathNotCopied(String),
     DataElsewhere {
         source_name: String,
         node: String,
@@ -51,6 +55,7 @@ impl ToText for Error {
             Self::File(error) => error.to_string().into(),
             Self::Format { what, why } => compose::UNREADABLE.with(&[what, why]),
             Self::HostPathMissing(path) => compose::HOST_PATH_MISSING.with(&[path]),
+            Self::HostPathNotCopied(path) => files::HOST_PATH_NOT_COPIED.with(&[path]),
             Self::DataElsewhere { source_name, node, workload } => {
                 compose::DATA_ELSEWHERE.with(&[source_name, node, workload])
             }

@@ -1,6 +1,6 @@
 //! One version of a project, as the cluster stores it in a secret. Every later release must read this format.
 
-use crate::{Error, image_reference};
+use crate::{Error, image_reference, packing};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use cluster_core::ledger::{PinnedImage, WorkloadSpec};
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
-    path::{Path, PathBuf},
+    path::{Component, Path, PathBuf},
 };
 
 /// The newest format, which only a project with `as_compose` has. Earlier releases would ignore its rules.
@@ -16,6 +16,11 @@ pub const VERSION: u32 = 2;
 pub const FIRST_VERSION: u32 = 1;
 /// The directory in the data with the volumes that have no name.
 pub const ANONYMOUS: &str = "anonymous";
+
+/// The directory in the data with the absolute paths.
+pub const HOST: &str = "host";
+/// The key in a service's definition that changes when edits are carried over, so that the service is replaced.
+pub const EDITS_KEY: &str = "x-holdfast-edits";
 
 /// A part of a Compose file that Holdfast passes on.
 pub type Definition = Map<String, Value>;
@@ -54,6 +59,47 @@ pub struct Project {
     /// Its names, mounts and restart rules are those of Compose, and not those of release 0.3.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub as_compose: bool,
+    /// The directories of the host whose content needn't move. Each host creates those that it lacks.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub created_paths: BTreeSet<String>,
+    /// The external volumes that aren't replicated, by name. Each host creates those that it lacks.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub created_volumes: BTreeMap<String, VolumeOptions>,
+    /// The absolute paths and external volumes that can't be replicated. A later `apply` doesn't examine them again, so that
+    /// a missing mount isn't taken for an empty directory.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub foreign: BTreeMap<String, Foreign>,
+    /// The owners and modes of the sources that had no files to copy in, by their paths in the data.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub empty_sources: BTreeMap<String, Access>,
+    /// The last order to carry edits over, for each path in the data.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub edited: BTreeMap<String, EditedOriginal>,
+}
+
+/// The `driver_opts` of a volume with the driver `local`.
+pub type VolumeOptions = BTreeMap<String, String>;
+
+/// Why a source isn't data of this project.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Foreign {
+    /// A socket, a pipe or a device.
+    Special,
+    /// A path on a network file system.
+    NetworkPath,
+    NetworkVolume(VolumeOptions),
+    /// A volume of a plugin, or on a device.
+    OtherVolume,
+}
+
+/// A directory or file of a host that was edited after it had been copied in.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EditedOriginal {
+    /// Random. Each order is carried out once.
+    pub id: String,
+    pub node: String,
+    pub path: String,
 }
 
 /// An operator's choice is valid once, so that neither a later version nor a restored ledger repeats it.
@@ -180,7 +226,7 @@ pub enum Content {
     Installed(String),
     /// It is one of the workload's files, and has the value of this secret of the cluster.
     Secret(String),
-    /// It is confidential. In Base64.
+    /// It is confidential, or the workload has no room for a further file. In Base64.
     Inline(String),
 }
 
@@ -198,6 +244,16 @@ pub enum Source {
     Path(String),
     /// A volume of the engine.
     Volume(String),
+}
+
+impl Source {
+    /// The path, or the engine's name of the volume. Only a path begins with a slash.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Path(name) | Self::Volume(name) => name,
+        }
+    }
 }
 
 impl fmt::Display for Source {
@@ -277,8 +333,23 @@ impl Project {
         serde_json::to_vec(self).expect("all keys are strings")
     }
 
+    /// The value of the project's secret. Fails with the reason why the project is too large for one.
+    pub fn pack(&self) -> Result<Vec<u8>, String> {
+        packing::pack(self.encode(), self.as_compose)
+    }
+
+    /// Reads the result of `encode` or `pack`.
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
-        decode_versioned("the project", bytes, VERSION)
+        decode_versioned("the project", &packing::unpack(bytes)?, VERSION)
+    }
+
+    /// Whether the services get this source from their host, and not from the data.
+    #[must_use]
+    pub fn mounts_from_host(&self, source: &Source) -> bool {
+        match source {
+            Source::Path(path) => self.host_paths.iter().any(|known| normal_path(known) == normal_path(path)),
+            Source::Volume(name) => self.created_volumes.contains_key(name),
+        }
     }
 
     /// The contents of the confidential files that are stored in the project itself, by their keys in `files`.
@@ -299,6 +370,13 @@ impl Project {
             .filter(|mount| mount.kind != MountKind::ReadOnlyFiles)
             .map(|mount| mount.path.as_str())
             .collect()
+    }
+
+    /// Whether the services get this source from the data.
+    #[must_use]
+    pub fn replicates(&self, source: &Source) -> bool {
+        let place = place_of(&self.sources, source);
+        place.is_some_and(|place| self.data_paths().iter().any(|path| is_within(&place, path)))
     }
 
     /// Whether a service may write the data at this path.
@@ -394,6 +472,26 @@ pub fn place_of(sources: &BTreeMap<String, Source>, source: &Source) -> Option<S
     });
     let (path, rest) = places.min_by_key(|(_, rest)| rest.as_os_str().len())?;
     Some(format!("{path}/{}", rest.display()).trim_end_matches('/').to_owned())
+}
+
+/// An absolute path without `.`, `..` and a slash at its end, as the engine mounts it.
+#[must_use]
+pub fn normal_path(path: &str) -> PathBuf {
+    let mut normal = PathBuf::new();
+    for part in Path::new(path).components() {
+        if part == Component::ParentDir {
+            normal.pop();
+        } else {
+            normal.push(part);
+        }
+    }
+    normal
+}
+
+/// Whether one of the paths is within the other.
+#[must_use]
+pub fn overlap(one: &str, other: &str) -> bool {
+    is_within(one, other) || is_within(other, one)
 }
 
 /// Whether `path` is `directory`, or lies below it.

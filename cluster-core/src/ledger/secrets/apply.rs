@@ -4,11 +4,11 @@ use super::state::{KeyId, SecretChange, SecretKey, Secrets, StoredSecret, is_sec
 use crate::{
     ids::NodeId,
     ledger::{
-        Bytes, Ledger, RejectionReason, Reply,
+        Bytes, Feature, Ledger, RejectionReason, Reply,
         apply::{Entry, Outcome, reject},
         validate::{Checked, ensure},
     },
-    limits::{NAME_BYTES, SECRETS_BYTES, SECRETS_MAX},
+    limits::{NAME_BYTES, SECRETS_BYTES, SECRETS_BYTES_OF_LEVEL_4, SECRETS_MAX},
     text::{Text, catalogue::secrets},
 };
 use std::collections::BTreeSet;
@@ -79,8 +79,10 @@ impl Ledger {
         let others = || self.secrets.values.iter().filter(|(other, _)| *other != name);
         let other_values = others().flat_map(|(_, other)| other.all_values());
         let bytes = sealed.len() + other_values.map(|value| value.sealed.len()).sum::<usize>();
-        ensure(others().count() < SECRETS_MAX && bytes <= SECRETS_BYTES, || {
-            secrets::TOO_MANY.with(&[&SECRETS_MAX, &(SECRETS_BYTES >> 20)])
+        let bytes_max =
+            if self.has(Feature::LargeProjects) { SECRETS_BYTES } else { SECRETS_BYTES_OF_LEVEL_4 };
+        ensure(others().count() < SECRETS_MAX && bytes <= bytes_max, || {
+            secrets::TOO_MANY.with(&[&SECRETS_MAX, &(bytes_max >> 20)])
         })?;
         let stored = StoredSecret {
             key,

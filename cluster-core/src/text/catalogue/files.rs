@@ -37,4 +37,6 @@ templates! {
     4726 REMOVED_ON_HOST "{0} was removed outside Holdfast; the next start or reload installs it again"
     4727 CHANGE_KEPT "a local change of {0} was overwritten, and is saved as {1}; delete that copy if you \
         don't need it"
+    4728 HOST_PATH_NOT_COPIED "the project has had {0} from its host, and those files weren't copied in. Delete \
+        the workload, and apply it with --keep-data on the host that ran it last"
 }

@@ -13,8 +13,8 @@ use crate::{
 };
 use cluster_core::{
     database::Database,
-    ledger::{Body, Bytes, Ledger, SecretChange, StoredSecret, Workload, is_secret_name},
-    limits::SECRET_BYTES,
+    ledger::{Body, Bytes, Feature, Ledger, SecretChange, StoredSecret, Workload, is_secret_name},
+    limits::{PROJECT_SECRET_BYTES, PROJECT_SECRET_PREFIX, SECRET_BYTES},
     recovery::obstacles::why_unreadable,
     text::{
         Text,
@@ -116,8 +116,11 @@ impl SecretApi {
         if !is_secret_name(name) {
             return Err(errors::invalid("INVALID", secrets::INVALID_NAME.with(&[name])));
         }
-        if !(1..=SECRET_BYTES).contains(&value.len()) {
-            return Err(errors::invalid("INVALID", secrets::INVALID_SIZE.with(&[&(SECRET_BYTES >> 10)])));
+        let may_be_large = name.starts_with(PROJECT_SECRET_PREFIX)
+            && self.0.backend.read(|ledger| ledger.may_use(Feature::LargeProjects));
+        let bytes_max = if may_be_large { PROJECT_SECRET_BYTES } else { SECRET_BYTES };
+        if !(1..=bytes_max).contains(&value.len()) {
+            return Err(errors::invalid("INVALID", secrets::INVALID_SIZE.with(&[&(bytes_max >> 10)])));
         }
         self.check_roles()?;
         let backend = &self.0.backend;

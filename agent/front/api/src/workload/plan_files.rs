@@ -2,10 +2,12 @@
 
 use crate::request::leader::Api;
 use cluster_core::ledger::{FileSource, FileSpec, WorkloadSpec};
+use holdfast_compose::{listing, project::Installation};
 use holdfast_proto::v1;
 use similar::TextDiff;
 use std::{
     collections::{BTreeMap, BTreeSet},
+    path::Path,
     time::{Duration, Instant},
 };
 
@@ -13,6 +15,8 @@ use std::{
 const MINIMAL_WITHIN: Duration = Duration::from_millis(200);
 /// The diffs of one request. Further lines are left out, so that the answer fits into a message.
 const DIFF_BYTES: usize = 1 << 20;
+/// A longer diff of the files that a Compose project mounts is replaced by their names.
+const PROJECT_LINES_MAX: usize = 20;
 
 type Files = BTreeMap<String, FileSpec>;
 
@@ -27,7 +31,11 @@ pub fn add_diffs(api: &Api, specs: &[WorkloadSpec], changes: &mut [v1::PlannedCh
                 .filter(|known| !known.deleted)
                 .map(|known| known.spec.files.clone())
         });
-        for line in diff(&before.unwrap_or_default(), &spec.files, deadline) {
+        let lines = match spec.compose() {
+            Some(_) => diff_of_project(&Installation::of(&spec.name), before, spec.files.clone(), deadline),
+            None => diff(&before.unwrap_or_default(), &spec.files, deadline),
+        };
+        for line in lines {
             bytes += line.len() + 1;
             if bytes > DIFF_BYTES {
                 change.diff.push("(the rest is too long to show)".to_owned());
@@ -36,6 +44,33 @@ pub fn add_diffs(api: &Api, specs: &[WorkloadSpec], changes: &mut [v1::PlannedCh
             change.diff.push(line);
         }
     }
+}
+
+/// A project may mount a hundred files, which would bury its warnings. `before` is `None` for a new project.
+fn diff_of_project(
+    installation: &Installation,
+    before: Option<Files>,
+    after: Files,
+    deadline: Instant,
+) -> Vec<String> {
+    let divide = |mut files: Files| -> (Files, Files) {
+        // The command line says what changes in the project itself.
+        files.retain(|path, _| Path::new(path) != installation.project());
+        files.into_iter().partition(|(path, _)| Path::new(path).starts_with(&installation.0))
+    };
+    let is_new = before.is_none();
+    let ((mounted_before, others_before), (mounted, others)) =
+        (divide(before.unwrap_or_default()), divide(after));
+    let mut lines = if is_new { Vec::new() } else { diff(&mounted_before, &mounted, deadline) };
+    if lines.len() > PROJECT_LINES_MAX {
+        let paths: BTreeSet<&String> = mounted_before.keys().chain(mounted.keys()).collect();
+        let changed = paths.into_iter().filter(|path| mounted_before.get(*path) != mounted.get(*path));
+        let names: Vec<&str> =
+            changed.filter_map(|path| Path::new(path).strip_prefix(&installation.0).ok()?.to_str()).collect();
+        lines = vec![format!("the changes of {} are too long to show", listing::first(&names))];
+    }
+    lines.extend(diff(&others_before, &others, deadline));
+    lines
 }
 
 fn diff(before: &Files, after: &Files, deadline: Instant) -> Vec<String> {
@@ -94,6 +129,29 @@ mod tests {
             Files::from([("/a".to_owned(), FileSpec::new(FileSource::Content(content.into())))])
         };
         diff(&files(old), &files(new), Instant::now() + Duration::from_secs(60))
+    }
+
+    #[test]
+    fn the_mounted_files_of_a_project_fit_a_screen() {
+        let installation = Installation::of("shop");
+        let files = |content: &str| {
+            let file = FileSpec::new(FileSource::Content(content.as_bytes().into()));
+            Files::from([(installation.file("project/a.conf").display().to_string(), file)])
+        };
+        let shown = |before: Option<&str>, after: &str| {
+            diff_of_project(
+                &installation,
+                before.map(files),
+                files(after),
+                Instant::now() + Duration::from_secs(60),
+            )
+        };
+        assert_eq!(shown(None, "a\n"), [""; 0]);
+        assert_eq!(shown(Some("a\n"), "b\n")[3..], ["-a", "+b"]);
+        assert_eq!(
+            shown(Some("a\n"), &"b\n".repeat(50)),
+            ["the changes of project/a.conf are too long to show"]
+        );
     }
 
     #[test]

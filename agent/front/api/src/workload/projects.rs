@@ -18,15 +18,18 @@ use cluster_core::{
     },
     time::WallTime,
 };
+use holdfast_compose::{project::Foreign, translate::Nature};
 use holdfast_config::convert::{FromWire, ToWire as _};
-use holdfast_docker::project::{self, ExistingSource, Question};
+use holdfast_docker::project::{self, EditedSource, ExistingSource, Question};
 use holdfast_proto::v1;
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 use tokio::time::timeout;
 use tonic::{Code, Status, transport::Channel};
 
 /// Large volumes take long to measure.
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
+/// The edited files of one original that an answer names.
+const NAMED_FILES_MAX: usize = 20;
 
 pub async fn examine(
     api: &Api,
@@ -77,11 +80,32 @@ async fn examine_here(
     api: &Api,
     request: v1::ExamineProjectRequest,
 ) -> Result<v1::ExamineProjectResponse, Status> {
-    let v1::ExamineProjectRequest { workload, file, project, images, paths, volumes, networks, .. } = request;
+    let v1::ExamineProjectRequest {
+        workload,
+        file,
+        project,
+        images,
+        paths,
+        volumes,
+        networks,
+        surveyed,
+        originals,
+        ..
+    } = request;
     let images =
         Vec::<PinnedImage>::from_wire(&images).map_err(|why| errors::invalid("INVALID", why.to_string()))?;
-    let found =
-        project::examine(Question { workload, file, project, images, paths, volumes, networks }).await;
+    let found = project::examine(Question {
+        workload,
+        file,
+        project,
+        images,
+        paths,
+        volumes,
+        networks,
+        surveyed,
+        originals,
+    })
+    .await;
     let found = found.map_err(|error| engine_failed(api, &error))?;
     let images = found.images.into_iter();
     let images = images.map(|(image, problem)| v1::ExaminedImage {
@@ -100,10 +124,27 @@ async fn examine_here(
         published_ports: container.published_ports,
     });
     let source = |(name, found)| {
-        let ExistingSource { bytes, writer, copied_to, remote, given_back_by, new_files, modified_s } = found;
+        let ExistingSource { bytes, writer, copied_to, remote, given_back_by, new_files, modified_s, access } =
+            found;
         let written_at =
             (bytes > 0).then(|| timestamp(WallTime(modified_s.unsigned_abs().saturating_mul(1_000))));
-        (name, v1::ExaminedSource { bytes, writer, copied_to, remote, given_back_by, new_files, written_at })
+        let mode = access.map(|access| access.mode);
+        let (uid, gid) = access.map(|access| (access.user, access.group)).unwrap_or_default();
+        (
+            name,
+            v1::ExaminedSource {
+                bytes,
+                writer,
+                copied_to,
+                remote,
+                given_back_by,
+                new_files,
+                written_at,
+                mode,
+                uid,
+                gid,
+            },
+        )
     };
     Ok(v1::ExamineProjectResponse {
         node: api.backend.identity.name.clone(),
@@ -114,6 +155,46 @@ async fn examine_here(
         paths: found.paths.into_iter().map(source).collect(),
         volumes: found.volumes.into_iter().map(source).collect(),
         networks: found.networks,
+        surveyed: found.surveyed.into_iter().map(|(name, nature)| (name, surveyed_source(nature))).collect(),
+        edits: found.edits.into_iter().map(|(name, edited)| (name, original_edits(edited))).collect(),
         knows_as_compose: api.backend.read(|ledger| ledger.may_use(cluster_core::ledger::Feature::Groups)),
     })
+}
+
+fn surveyed_source(nature: Nature) -> v1::SurveyedSource {
+    use v1::SurveyedKind as Kind;
+    let plain = |kind: Kind| v1::SurveyedSource { kind: kind.into(), ..Default::default() };
+    match nature {
+        Nature::Missing => plain(Kind::Missing),
+        Nature::Directory => plain(Kind::Directory),
+        Nature::File => plain(Kind::File),
+        Nature::Foreign(Foreign::Special) => plain(Kind::Special),
+        Nature::Foreign(Foreign::NetworkPath) => plain(Kind::NetworkPath),
+        Nature::Foreign(Foreign::NetworkVolume(driver_options)) => {
+            v1::SurveyedSource { driver_options, ..plain(Kind::NetworkVolume) }
+        }
+        Nature::Foreign(Foreign::OtherVolume) => plain(Kind::OtherVolume),
+        Nature::NotMounted(mount_point) => v1::SurveyedSource { mount_point, ..plain(Kind::NotMounted) },
+        Nature::ContainsNetworkMount(mount_point) => {
+            v1::SurveyedSource { mount_point, ..plain(Kind::ContainsNetworkMount) }
+        }
+    }
+}
+
+fn original_edits(edited: EditedSource) -> v1::OriginalEdits {
+    let EditedSource { was_copied, was_compared, edits, may_be_carried, writer, problem } = edited;
+    let names = |files: &[PathBuf]| {
+        files.iter().take(NAMED_FILES_MAX).map(|file| file.display().to_string()).collect()
+    };
+    v1::OriginalEdits {
+        was_copied,
+        was_compared,
+        changed: names(&edits.changed),
+        changed_count: edits.changed.len() as u64,
+        removed: names(&edits.removed),
+        removed_count: edits.removed.len() as u64,
+        may_be_carried,
+        writer,
+        problem,
+    }
 }

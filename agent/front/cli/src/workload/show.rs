@@ -186,6 +186,7 @@ pub fn show(workload: &Workload, view: RenderContext) -> String {
     }
     out.extend(wrapper.filter(|_| workload.instances.iter().any(|instance| instance.pid.is_some())));
     out.extend(super::compose::show::services(workload, view));
+    out.extend(super::compose::directories::table(workload, view));
     if !workload.away.is_empty() {
         out.push('\n');
         out.push_str(&workload.away.iter().map(away_line).collect::<String>());

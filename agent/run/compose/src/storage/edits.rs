@@ -16,7 +16,7 @@ use std::{
 };
 
 /// The directory in the data with the copies.
-const EDITED: &str = "edited";
+pub(super) const EDITED: &str = "edited";
 
 /// A file that differs from the version.
 #[derive(Debug)]

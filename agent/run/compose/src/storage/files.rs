@@ -139,7 +139,7 @@ fn update_access(path: &Path, earlier: Option<Access>, wanted: Access) -> Result
     Ok(())
 }
 
-fn set_access(path: &Path, access: Access) -> io::Result<()> {
+pub(super) fn set_access(path: &Path, access: Access) -> io::Result<()> {
     // Only root can give files away, and only root has an engine.
     if rustix::process::geteuid().is_root() {
         chown(path, Some(access.user), Some(access.group))?;

@@ -2,10 +2,12 @@
 //!
 //! Everything here blocks. Nothing that a service has written is ever deleted.
 
+mod carry;
 mod edits;
 mod files;
 mod imports;
 mod last_use;
+pub mod originals;
 mod restored;
 mod succession;
 #[cfg(test)]
@@ -39,7 +41,7 @@ struct Record {
     version: u32,
     /// The paths that a service has had. Nothing is copied into them any more.
     used: BTreeSet<String>,
-    /// The values of `Import::replaces` and `Decision::id` that were carried out.
+    /// The values of `Import::replaces`, `Decision::id` and `EditedOriginal::id` that were carried out.
     replaced: BTreeSet<String>,
     /// The paths that have an incomplete copy.
     copying: BTreeSet<String>,
@@ -63,6 +65,9 @@ struct Record {
     /// The read-only mounts that were written to the data, by their places in it. Release 0.3 has recorded none.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     read_only: BTreeMap<PathBuf, edits::Tree>,
+    /// The edits of originals that can still be undone, by their paths in the data. Release 0.3 has carried none over.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    carried: BTreeMap<String, carry::Carried>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -149,13 +154,17 @@ impl Storage {
 
     /// Creates a missing path of the host as the engine would, unless the project has had it on any host before.
     pub fn provide_host_paths(&mut self, project: &Project) -> Result<(), Error> {
-        for path in &project.host_paths {
+        // A parent that the host lacks mustn't come into being with a mount point in it.
+        for path in project.host_paths.difference(&project.created_paths) {
             let is_new = self.record.host_paths.insert(path.clone());
             match Path::new(path).exists() {
                 true => {}
                 false if is_new => fs::create_dir_all(path).at("create", Path::new(path))?,
                 false => return Err(Error::HostPathMissing(path.clone())),
             }
+        }
+        for path in project.created_paths.iter().map(Path::new).filter(|path| !path.exists()) {
+            fs::create_dir_all(path).at("create", path)?;
         }
         Ok(())
     }
@@ -179,7 +188,7 @@ impl Storage {
                     MountKind::Data | MountKind::Volume => {
                         self.check_inside(&placed.source)?;
                         if !placed.source.exists() {
-                            fs::create_dir_all(&placed.source).at("create", &placed.source)?;
+                            self.create_directory(&placed.source, &plan.version.project)?;
                         }
                         if !self.was_used(path) && is_empty(&placed.source)? {
                             fresh.insert(name.clone());
@@ -189,6 +198,17 @@ impl Storage {
             }
         }
         Ok(fresh)
+    }
+
+    /// A service that doesn't run as root can write only if the directory has the owner of its source.
+    fn create_directory(&self, directory: &Path, project: &Project) -> Result<(), Error> {
+        let mut sources = project.empty_sources.iter().map(|(path, access)| (self.root.join(path), access));
+        let new = sources.find(|(place, _)| directory.starts_with(place) && !place.exists());
+        fs::create_dir_all(directory).at("create", directory)?;
+        if let Some((place, access)) = new {
+            files::set_access(&place, *access).at("set the owner and mode of", &place)?;
+        }
+        Ok(())
     }
 
     /// The volumes of these services that may get the files of their images, in the order of the services' starts.

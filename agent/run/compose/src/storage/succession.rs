@@ -10,7 +10,7 @@ use super::{
 use crate::{
     Error,
     plan::Plan,
-    project::{ANONYMOUS, Choice, Project, Source, is_within},
+    project::{ANONYMOUS, Choice, HOST, Project, Source, is_within, overlap},
 };
 use cluster_core::ledger::FoundDirectory;
 use holdfast_mirror::{Context as _, marks};
@@ -46,6 +46,7 @@ impl Storage {
     /// Called once the services of the plan are up.
     pub fn confirm(&mut self, plan: &Plan) -> Result<(), Error> {
         self.note_use(plan);
+        self.confirm_carried(plan);
         self.save_as_carried_out(&plan.version.project)
     }
 
@@ -68,6 +69,9 @@ impl Storage {
         let mut moves: Vec<Move> = Vec::new();
         if choice == Choice::Host || (is_given_back && choice.is_open()) {
             return Ok(moves);
+        }
+        if last_use.is_unknown() && choice.is_open() {
+            self.check_paths_of_first_release(project)?;
         }
         for former in &last_use.host_mounts {
             self.check_host_path(former, plan)?;
@@ -154,6 +158,21 @@ impl Storage {
         Err(exchanged(service, former, Some(format!("{node}:{}", former.path))))
     }
 
+    /// Release 0.3 has recorded only which paths of hosts the project had. One that is replicated now must be copied in.
+    fn check_paths_of_first_release(&self, project: &Project) -> Result<(), Error> {
+        let lacks_files = |path: &str| {
+            !self.was_used(path) && !project.imports.keys().any(|imported| is_within(path, imported))
+        };
+        for path in project.data_paths().into_iter().filter(|path| is_within(path, HOST) && lacks_files(path))
+        {
+            let source = &path[HOST.len()..];
+            if self.record.host_paths.iter().any(|former| is_within(former, source)) {
+                return Err(Error::HostPathNotCopied(source.to_owned()));
+            }
+        }
+        Ok(())
+    }
+
     /// Whether the project no longer mounts a source that the services last wrote to.
     #[must_use]
     pub fn has_unused_source(&self, project: &Project) -> bool {
@@ -187,10 +206,6 @@ impl Storage {
         self.record.last_use.mounts.iter_mut().for_each(|mount| mount.path = moved(&mount.path));
         self.save()
     }
-}
-
-fn overlap(one: &str, other: &str) -> bool {
-    is_within(one, other) || is_within(other, one)
 }
 
 /// Whether it has files that were never copied in.

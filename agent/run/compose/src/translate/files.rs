@@ -50,11 +50,9 @@ impl Translator<'_> {
         else {
             return false;
         };
-        let installed = self.result.installed.values().filter_map(FileSource::content);
-        let bytes: usize = installed.chain(tree.iter().map(|one| &one.content[..])).map(<[u8]>::len).sum();
-        // The project itself is a file, too.
-        let fits = self.result.installed.len() + tree.len() < FILES_MAX && bytes <= FILES_BYTES;
-        if !fits && tree[0].about.is_dir() {
+        if !self.has_room_for(tree.len(), tree.iter().map(|one| one.content.len()).sum())
+            && tree[0].about.is_dir()
+        {
             return false;
         }
         for found in tree {
@@ -62,6 +60,13 @@ impl Translator<'_> {
             self.result.project.files.insert(path, file);
         }
         true
+    }
+
+    /// Whether the workload may have these further files. The project itself is a file, too.
+    fn has_room_for(&self, files: usize, bytes: usize) -> bool {
+        let installed = self.result.installed.values().filter_map(FileSource::content);
+        self.result.installed.len() + files < FILES_MAX
+            && installed.map(<[u8]>::len).sum::<usize>() + bytes <= FILES_BYTES
     }
 
     /// The owner of a file that everyone can read is left out, so that the version doesn't depend on who applies it.
@@ -72,7 +77,7 @@ impl Translator<'_> {
             || String::from_utf8_lossy(&content).contains("PRIVATE KEY");
         let content = if about.is_dir() {
             Content::Directory
-        } else if is_confidential {
+        } else if is_confidential || !self.has_room_for(1, content.len()) {
             Content::Inline(BASE64_STANDARD.encode(&content))
         } else {
             self.result.installed.insert(path, FileSource::Content(content.as_slice().into()));

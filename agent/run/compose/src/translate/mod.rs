@@ -4,13 +4,21 @@ mod addresses;
 mod files;
 mod keys;
 mod mounts;
+mod outside;
+#[cfg(test)]
+mod outside_tests;
+mod overview;
 mod ports;
 mod service;
+mod system;
 #[cfg(test)]
 mod tests;
 
+pub use outside::{Nature, outside_sources};
+
 use crate::{
     config::Config,
+    listing,
     mask::{self, Mask},
     project::{Condition, Definition, FIRST_VERSION, Project, Source, VERSION},
 };
@@ -22,6 +30,7 @@ use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
+    path::PathBuf,
 };
 
 #[derive(Clone, Debug, Default)]
@@ -40,6 +49,14 @@ pub struct Options {
     pub is_adoption: bool,
     /// `Project::ignored_access` of the present version.
     pub ignored_access: BTreeSet<String>,
+    /// `Project::data_paths` of the present version.
+    pub data_paths: BTreeSet<String>,
+    /// `data.ignore`.
+    pub ignored_paths: Vec<String>,
+    /// What the project's host has at the `outside_sources`, by their names.
+    pub natures: BTreeMap<String, Nature>,
+    /// What `~` means.
+    pub home: Option<PathBuf>,
 }
 
 #[derive(Debug, Default)]
@@ -54,6 +71,10 @@ pub struct Translation {
     pub external_networks: BTreeSet<String>,
     /// The services whose `pull_policy` asks for the newest image.
     pub always_pulled: BTreeSet<String>,
+    /// The volumes and absolute paths whose files another project could mount, too, on the same host only.
+    pub shared: BTreeSet<String>,
+    /// How the mounts are treated, unless that needs a warning.
+    pub overview: Vec<String>,
     pub notes: Vec<String>,
     /// With any of these, the project can't be applied.
     pub refusals: Vec<String>,
@@ -63,6 +84,8 @@ struct Translator<'c> {
     config: &'c Config,
     options: &'c Options,
     mask: Mask,
+    outside: outside::Outside,
+    treatments: BTreeMap<overview::Treatment, Vec<String>>,
     result: Translation,
 }
 
@@ -70,8 +93,14 @@ struct Translator<'c> {
 #[must_use]
 pub fn translate(config: &Config, options: &Options) -> Translation {
     let hidden = hidden_values(config);
-    let mut translator =
-        Translator { config, options, mask: Mask::new(&hidden), result: Translation::default() };
+    let mut translator = Translator {
+        config,
+        options,
+        mask: Mask::new(&hidden),
+        outside: outside::Outside::new(config, &options.ignored_paths),
+        treatments: BTreeMap::new(),
+        result: Translation::default(),
+    };
     let project = &mut translator.result.project;
     project.version = if options.as_compose { VERSION } else { FIRST_VERSION };
     project.as_compose = options.as_compose;
@@ -87,14 +116,10 @@ impl Translator<'_> {
         for (key, _) in fields(&config.resolved).filter(|(key, _)| !keys::is_known_at_top(key)) {
             self.refuse(format!("`{key}` isn't supported; remove it"));
         }
-        let mut warnings = config.warnings.clone();
-        warnings.retain(|warning| !warning.contains("`version` is obsolete"));
-        for warning in BTreeSet::from_iter(warnings) {
-            self.warn(format!("Compose: {warning} (variables come from .env, not from the shell)"));
-        }
+        self.repeat_warnings();
         self.check_profiles();
         self.networks();
-        let binds = self.relative_binds();
+        let binds = self.binds();
         for (name, definition) in fields(&config.resolved["services"]) {
             let service = self.service(name, definition, &binds);
             self.result.project.services.insert(name.clone(), service);
@@ -102,8 +127,29 @@ impl Translator<'_> {
         self.complete_awaited_services();
         self.limit_ports();
         self.check_sizes();
+        self.describe_treatments();
         self.result.project.sources = self.result.sources.clone();
         self.result.project.sources.extend(self.options.sources.clone());
+    }
+
+    /// Compose warns of each variable that isn't set, and a large project has hundreds of optional ones.
+    fn repeat_warnings(&mut self) {
+        let warnings =
+            self.config.warnings.iter().filter(|warning| !warning.contains("`version` is obsolete"));
+        let mut unset = Vec::new();
+        for warning in BTreeSet::from_iter(warnings) {
+            match warning.split_once(" variable is not set").and_then(|(start, _)| start.split('"').nth(1)) {
+                Some(variable) => unset.push(variable),
+                None => self.warn(format!("Compose: {warning}")),
+            }
+        }
+        if !unset.is_empty() {
+            self.warn(format!(
+                "{} {} empty; variables come from .env, not from the shell",
+                listing::all(&unset),
+                listing::choose(unset.len(), "isn't set, so it is", "aren't set, so they are")
+            ));
+        }
     }
 
     /// Compose ignores a misspelt profile, so an update would remove the services of the intended one.
@@ -192,7 +238,15 @@ fn hidden_values(config: &Config) -> BTreeSet<String> {
     let variables = config.variables.iter().map(|(name, value)| (name, value.as_str()));
     let all = variables.chain(environments.map(|(name, value)| (name, text(value))));
     let passwords = all.flat_map(|(name, value)| mask::passwords_in(name, value));
-    passwords.filter(|password| !config.text.contains(password)).map(str::to_owned).collect()
+    // The words spare most values of a large project a search of the whole text.
+    let words: BTreeSet<&str> =
+        config.text.split(|c: char| c.is_whitespace() || "\"'=,".contains(c)).collect();
+    let is_literal = |password: &&str| words.contains(password) || config.text.contains(password);
+    BTreeSet::from_iter(passwords)
+        .into_iter()
+        .filter(|password| !is_literal(password))
+        .map(str::to_owned)
+        .collect()
 }
 
 fn fields(value: &Value) -> impl Iterator<Item = (&String, &Value)> {

@@ -1,43 +1,48 @@
 //! Decides for each mount whether it is replicated, is a part of the version, or stays on its host.
 
-use super::{Translator, fields, items, text, without_extensions};
-use crate::project::{Mount, MountKind, Service, Source, anonymous_path, place_of};
+use super::{
+    Translator, fields, items,
+    outside::{is_relative, path_source},
+    overview::Treatment,
+    text, without_extensions,
+};
+use crate::project::{HOST, Mount, MountKind, Service, Source, anonymous_path, normal_path, place_of};
 use cluster_core::text::catalogue::volumes;
 use holdfast_common::mounts::database_file;
 use serde_json::Value;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
 };
 
-const ENGINE_SOCKETS: [&str; 3] = ["docker.sock", "podman.sock", "containerd.sock"];
-const SOCKET_DIRECTORIES: [&str; 3] = ["/run", "/var/run", "/run/containerd"];
-/// Each host has its own content here, which nobody expects to move.
-const OF_EACH_HOST: [&str; 7] =
-    ["/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo", "/proc", "/sys", "/dev", "/lib/modules"];
-
-/// What becomes of each source that is written as a relative path, by its absolute path.
+/// What becomes of each path that Holdfast provides, by its absolute path.
 pub(super) type Binds = BTreeMap<PathBuf, (MountKind, String)>;
 
 impl Translator<'_> {
     /// Services that mount the same source must share it, so all binds are decided together.
-    pub(super) fn relative_binds(&mut self) -> Binds {
+    pub(super) fn binds(&mut self) -> Binds {
         let mut is_written: BTreeMap<PathBuf, bool> = BTreeMap::new();
         for (name, service) in fields(&self.config.resolved["services"]) {
-            for mount in items(&service["volumes"]).filter(|mount| self.is_relative(name, mount)) {
+            for mount in items(&service["volumes"]).filter(|mount| is_relative(self.config, name, mount)) {
                 *is_written.entry(text(&mount["source"]).into()).or_default() |= mount["read_only"] != true;
             }
         }
+        let relative: BTreeSet<PathBuf> = is_written.keys().cloned().collect();
+        self.add_absolute_binds(&mut is_written);
         // A directory comes before what is in it.
         let mut binds = Binds::new();
         for (source, is_writable) in &is_written {
-            let origin = Source::Path(source.display().to_string());
-            let path = self.known_place(&origin).unwrap_or_else(|| self.path_in_data(source));
+            let (origin, is_relative) = (path_source(source), relative.contains(source));
+            let path = self.known_place(&origin).unwrap_or_else(|| match is_relative {
+                true => self.path_in_data(source),
+                false => format!("{HOST}{}", source.display()),
+            });
             let is_in_data =
                 binds.iter().any(|(outer, (kind, _))| source.starts_with(outer) && *kind == MountKind::Data);
             let has_writer =
                 is_written.iter().any(|(inner, writable)| *writable && inner.starts_with(source));
-            let kind = if is_in_data {
+            // The machine that applies the project may have other files at an absolute path, so those are never in the version.
+            let kind = if is_in_data || !is_relative {
                 MountKind::Data
             } else if *is_writable && self.add_writable_file(source, &path) {
                 MountKind::WritableFile
@@ -47,7 +52,13 @@ impl Translator<'_> {
                 MountKind::Data
             };
             if !is_in_data {
-                self.note_bind(source, kind);
+                if is_relative {
+                    self.list_relative(source, kind);
+                } else {
+                    self.check_new_parent(&origin);
+                    self.list(Treatment::Replicated, origin.to_string());
+                    self.result.shared.insert(origin.to_string());
+                }
                 if kind != MountKind::ReadOnlyFiles {
                     self.add_source(&path, origin);
                 }
@@ -55,6 +66,22 @@ impl Translator<'_> {
             binds.insert(source.clone(), (kind, path));
         }
         binds
+    }
+
+    /// A copy of the parent would have the outdated original of a directory that is replicated already.
+    fn check_new_parent(&mut self, parent: &Source) {
+        if self.is_replicated_now(parent) {
+            return;
+        }
+        let is_replicated_part = |source: &&Source| {
+            Path::new(source.name()).starts_with(parent.name()) && self.is_replicated_now(source)
+        };
+        if let Some(part) = self.options.sources.values().find(is_replicated_part) {
+            self.refuse(format!(
+                "{parent} can't be copied in, because it has only the original of {part}; mount its other directories \
+                 one by one, or give the project back and apply it again"
+            ));
+        }
     }
 
     fn known_place(&self, source: &Source) -> Option<String> {
@@ -69,13 +96,6 @@ impl Translator<'_> {
                 "{source} would get the data of {other}; give the new one another name in the file"
             ));
         }
-    }
-
-    fn is_relative(&self, service: &str, mount: &Value) -> bool {
-        let mut written = items(&self.config.unresolved["services"][service]["volumes"]);
-        let written =
-            written.find(|other| other["target"] == mount["target"]).map(|other| text(&other["source"]));
-        mount["type"] == "bind" && written.is_some_and(|source| !source.starts_with(['/', '~']))
     }
 
     /// How many levels the source lies above the project's directory, and its path from there.
@@ -95,17 +115,15 @@ impl Translator<'_> {
         path.trim_end_matches('/').to_owned()
     }
 
-    fn note_bind(&mut self, source: &Path, kind: MountKind) {
+    fn list_relative(&mut self, source: &Path, kind: MountKind) {
         let (up, rest) = self.relative(source);
         let shown = format!("{}{}", if up == 0 { "./".to_owned() } else { "../".repeat(up) }, rest.display());
-        self.note(match kind {
-            MountKind::ReadOnlyFiles => format!("{shown} is a part of the version; apply again after you edit it"),
-            MountKind::WritableFile => format!("{shown} is replicated, and is replaced if you edit it and apply again"),
-            MountKind::Data | MountKind::Volume if source.exists() => format!(
-                "{shown} is replicated; later edits here have no effect, unless it is small and mounted with `:ro`"
-            ),
-            MountKind::Data | MountKind::Volume => format!("{shown} is replicated"),
-        });
+        let treatment = match kind {
+            MountKind::ReadOnlyFiles => Treatment::InVersion,
+            MountKind::WritableFile => Treatment::WritableFile,
+            MountKind::Data | MountKind::Volume => Treatment::Replicated,
+        };
+        self.list(treatment, shown);
     }
 
     pub(super) fn mounts(&mut self, name: &str, written: &Value, binds: &Binds, service: &mut Service) {
@@ -121,11 +139,12 @@ impl Translator<'_> {
             let provided = match text(&mount["type"]) {
                 "volume" if source.is_empty() => self.anonymous_volume(name, target, service.replicas),
                 "volume" => self.named_volume(source),
-                "bind" if self.is_relative(name, mount) => binds.get(Path::new(source)).cloned(),
-                "bind" => {
+                "bind" if is_relative(self.config, name, mount) => binds.get(Path::new(source)).cloned(),
+                "bind" if self.outside.is_exempt(&normal_path(source)) => {
                     self.host_path(name, source);
                     None
                 }
+                "bind" => binds.get(&normal_path(source)).cloned(),
                 "tmpfs" => None,
                 other => {
                     self.refuse(format!(
@@ -147,6 +166,7 @@ impl Translator<'_> {
             };
             service.mounts.insert(target.to_owned(), provided);
         }
+        self.mount_replicated_parts(&passed, service);
         if !passed.is_empty() {
             service.definition.insert("volumes".to_owned(), passed.into());
         }
@@ -168,18 +188,13 @@ impl Translator<'_> {
             ));
             return None;
         }
-        self.note(format!("{target} of service {name} is replicated"));
+        self.list(Treatment::Replicated, format!("{target} of service {name}"));
         Some((MountKind::Volume, anonymous_path(name, target)))
     }
 
     fn named_volume(&mut self, key: &str) -> Option<(MountKind, String)> {
         let volume = &self.config.resolved["volumes"][key];
-        if volume["external"] == true {
-            self.refuse(format!(
-                "volume {key} is external, so it wouldn't move; replace `external: true` by `name: {}`, and Holdfast \
-                 copies it in",
-                text(&volume["name"])
-            ));
+        if volume["external"] == true && !self.replicates_external(key, volume) {
             return None;
         }
         let options = &volume["driver_opts"];
@@ -201,32 +216,9 @@ impl Translator<'_> {
                 "volume {key} keeps its data, although its `name` has changed; for other data, change its key"
             ));
         }
+        self.result.shared.insert(source.name().to_owned());
         self.add_source(&path, source);
-        self.note(format!("volume {key} is replicated"));
+        self.list(Treatment::Replicated, format!("volume {key}"));
         Some((MountKind::Volume, path))
-    }
-
-    fn host_path(&mut self, name: &str, source: &str) {
-        let path = Path::new(source);
-        let is_socket = ENGINE_SOCKETS.iter().any(|socket| path.ends_with(socket))
-            || SOCKET_DIRECTORIES.iter().any(|directory| path == Path::new(directory));
-        if is_socket && !self.options.allow_engine_socket {
-            self.refuse(format!(
-                "service {name} mounts {source}: containers that it starts through the engine could run on two hosts; \
-                 remove the mount, or accept that with --allow-engine-socket"
-            ));
-        } else if is_socket {
-            self.warn(format!(
-                "service {name} mounts {source}: containers that it starts don't move, and outlive the lease"
-            ));
-        } else if path.starts_with(&self.options.data_path) {
-            self.note(format!("{source} is replicated, because it is in the data directory"));
-        } else if !OF_EACH_HOST.iter().any(|own| path.starts_with(own)) {
-            self.warn(format!(
-                "{source} stays on its host, and a host without it can't take over; write it as a relative path to \
-                 replicate it"
-            ));
-            self.result.project.host_paths.insert(source.to_owned());
-        }
     }
 }

@@ -1,9 +1,10 @@
 //! Asks the engine what it has for a project. Changes nothing.
 
 use super::{
+    edited::{self, EditedSource},
     images,
     original::{self, Original},
-    volumes,
+    survey, volumes,
     writers::Writers,
 };
 use crate::{
@@ -17,11 +18,12 @@ use cluster_core::{
     text::{Text, catalogue::compose},
 };
 use futures::future::try_join_all;
-use holdfast_compose::{checksum, storage::space_for};
+use holdfast_compose::{checksum, project::Access, storage::space_for, translate::Nature};
 use holdfast_mirror::marks;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -38,6 +40,8 @@ pub struct Question {
     pub paths: Vec<String>,
     pub volumes: Vec<String>,
     pub networks: Vec<String>,
+    pub surveyed: Vec<String>,
+    pub originals: BTreeMap<String, String>,
 }
 
 #[derive(Default)]
@@ -50,6 +54,8 @@ pub struct Findings {
     pub volumes: BTreeMap<String, ExistingSource>,
     /// The settings of each, as JSON.
     pub networks: BTreeMap<String, String>,
+    pub surveyed: BTreeMap<String, Nature>,
+    pub edits: BTreeMap<String, EditedSource>,
 }
 
 /// The fields are those of `ExaminedSource`.
@@ -63,6 +69,8 @@ pub struct ExistingSource {
     pub new_files: u64,
     /// In seconds since 1970.
     pub modified_s: i64,
+    /// Set for a directory.
+    pub access: Option<Access>,
 }
 
 /// The fields are those of `ExaminedContainer`.
@@ -117,6 +125,13 @@ pub async fn examine(question: Question) -> Result<Findings, Error> {
         found.writer = found.writer.or_else(|| writers.of(Path::new(&volume.mountpoint)));
         findings.volumes.insert(name, found);
     }
+    for name in question.surveyed {
+        findings.surveyed.insert(name.clone(), survey::nature_of(&docker, &name).await?);
+    }
+    for (name, live) in question.originals {
+        let found = edited::search(&docker, &writers, &question.workload, &name, &live).await?;
+        findings.edits.extend(found.map(|found| (name, found)));
+    }
     Ok(findings)
 }
 
@@ -149,7 +164,13 @@ async fn measure(path: PathBuf) -> Result<ExistingSource, Error> {
     let measure = move || {
         let mut found = FoundDirectory::default();
         marks::survey(&path, &mut found).map_err(io::Error::other)?;
+        let about = path.metadata()?;
         io::Result::Ok(ExistingSource {
+            access: about.is_dir().then(|| Access {
+                mode: about.mode() & 0o7777,
+                user: about.uid(),
+                group: about.gid(),
+            }),
             bytes: space_for(found.summary),
             copied_to: marks::copied_to(&path),
             given_back_by: marks::given_back_by(&path),

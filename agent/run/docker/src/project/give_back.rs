@@ -11,20 +11,23 @@ use holdfast_compose::{
     Error as ProjectError,
     config::Request,
     program::{self, Program},
-    project::{MountKind, Project, anonymous_path},
-    storage::{Storage, keep_aside, sync},
+    project::{MountKind, Project, Source, VolumeOptions, anonymous_path},
+    storage::{Storage, is_empty, keep_aside, sync},
+    translate::outside_sources,
 };
-use holdfast_mirror::{Context as _, marks, mirror};
+use holdfast_mirror::{Context as _, Entry, marks, mirror};
 use std::{
     collections::BTreeMap,
     fs, io,
-    os::unix::fs::MetadataExt as _,
+    os::unix::fs::{MetadataExt as _, chown},
     path::{Path, PathBuf},
     process::Command,
     time::Duration,
 };
 
 const COMPOSE_WITHIN: Duration = Duration::from_secs(900);
+/// A mount point can't be renamed, so its new and its former content get directories in it, whose names begin with this.
+const IN_MOUNT_POINT: &str = ".holdfast";
 
 pub struct GiveBack {
     program: Program,
@@ -77,6 +80,7 @@ impl GiveBack {
         earlier: &[original::Original],
     ) -> Result<Self, Error> {
         let program = Program::find()?;
+        provide_external_volumes(&docker, request, &program, &project).await?;
         run(request.command(&program), &["create", "--force-recreate", "--no-build", "--pull=never"]).await?;
         let mut found = BTreeMap::new();
         // The containers of services that the files no longer have are still there.
@@ -118,7 +122,7 @@ impl GiveBack {
                 return Err(Error::PathInUse(container, destination));
             }
             if !sources.values().any(|outer: &PathBuf| source.starts_with(outer)) {
-                check_renamable(&destination)?;
+                check_replaceable(&destination)?;
                 sources.insert(destination, source);
             }
         }
@@ -158,6 +162,11 @@ impl GiveBack {
             keep_definitions(&self.definitions, destination)?;
         }
         for destination in self.sources.keys() {
+            if is_mount_point(destination) && destination.is_dir() {
+                kept.extend(exchange_content(destination)?);
+                marks::set_given_back(destination, &self.workload);
+                continue;
+            }
             // Only an empty directory can be removed like this.
             if fs::remove_dir(destination).is_err() && destination.exists() {
                 kept.push(keep_aside(destination)?);
@@ -219,6 +228,24 @@ fn check_complete(
     Ok(())
 }
 
+/// Compose refuses an external volume that is missing, and only the host of the adoption has the replicated ones.
+async fn provide_external_volumes(
+    docker: &Docker,
+    request: &Request,
+    program: &Program,
+    project: &Project,
+) -> Result<(), Error> {
+    for source in outside_sources(&request.read(program).await?).values() {
+        if matches!(source, Source::Volume(_)) && project.sources.values().any(|known| known == source) {
+            volumes::provide(docker, source.name(), &VolumeOptions::new()).await?;
+        }
+    }
+    for (name, options) in &project.created_volumes {
+        volumes::provide(docker, name, options).await?;
+    }
+    Ok(())
+}
+
 /// Compose uses the names of images, which must mean what has written the data.
 async fn name_images(docker: &Docker, project: &Project) -> Result<(), Error> {
     for pinned in project.services.values().map(|service| &service.image) {
@@ -264,18 +291,61 @@ fn keep_definitions(definitions: &[PathBuf], destination: &Path) -> Result<(), P
     Ok(())
 }
 
-fn check_renamable(destination: &Path) -> Result<(), ProjectError> {
+/// A subvolume or a dataset counts, too.
+fn is_mount_point(path: &Path) -> bool {
     let device = |path: &Path| fs::metadata(path).ok().map(|about| about.dev());
-    match device(destination) {
-        Some(own) if destination.parent().and_then(device) != Some(own) => {
-            Ok(Err(io::Error::other("it is a mount point; unmount it")).at("replace", destination)?)
-        }
-        _ => Ok(()),
+    holdfast_common::mounts::is_mount_point(path).unwrap_or(false)
+        || (path.is_dir() && path.parent().and_then(device) != device(path))
+}
+
+fn check_replaceable(destination: &Path) -> Result<(), ProjectError> {
+    if is_mount_point(destination) && !destination.is_dir() {
+        return Ok(Err(io::Error::other("it is a mount point; unmount it")).at("replace", destination)?);
+    }
+    Ok(())
+}
+
+/// On the file system of the destination.
+fn staging(destination: &Path) -> PathBuf {
+    if is_mount_point(destination) {
+        staging_inside(destination)
+    } else {
+        destination.with_added_extension("holdfast-copy")
     }
 }
 
-fn staging(destination: &Path) -> PathBuf {
-    destination.with_added_extension("holdfast-copy")
+fn staging_inside(mount_point: &Path) -> PathBuf {
+    mount_point.join(format!("{IN_MOUNT_POINT}-copy"))
+}
+
+/// Replaces the entries of a mount point by those of its staged copy. Returns where the former ones are, if it had any.
+fn exchange_content(mount_point: &Path) -> Result<Option<PathBuf>, ProjectError> {
+    let move_entries = |from: &Path, to: &Path| -> Result<(), ProjectError> {
+        for name in Entry::existing(from)?.names()? {
+            // Earlier give-backs have kept these, and an adoption may have copied them in.
+            if !name.to_string_lossy().starts_with(IN_MOUNT_POINT) {
+                fs::rename(from.join(&name), to.join(&name)).at("rename", &from.join(&name))?;
+            }
+        }
+        Ok(())
+    };
+    let (staged, former) = (staging_inside(mount_point), mount_point.join(IN_MOUNT_POINT));
+    fs::create_dir_all(&former).at("create", &former)?;
+    // An interrupted give-back has left its files here.
+    if !is_empty(&former)? {
+        keep_aside(&former)?;
+        fs::create_dir(&former).at("create", &former)?;
+    }
+    move_entries(mount_point, &former)?;
+    let kept = if fs::remove_dir(&former).is_ok() { None } else { Some(keep_aside(&former)?) };
+    move_entries(&staged, mount_point)?;
+    let about = fs::metadata(&staged).at("read", &staged)?;
+    chown(mount_point, Some(about.uid()), Some(about.gid()))
+        .and_then(|()| fs::set_permissions(mount_point, about.permissions()))
+        .at("set the owner and mode of", mount_point)?;
+    fs::remove_dir_all(&staged).at("remove", &staged)?;
+    sync(mount_point)?;
+    Ok(kept)
 }
 
 #[cfg(test)]
@@ -303,6 +373,21 @@ mod tests {
         assert!(matches!(check("other"), Err(Error::NoDestination { .. })));
         fs::create_dir_all(data.path().join(anonymous_path("app", "/cache"))).unwrap();
         assert!(matches!(check("db"), Err(Error::NoDestination { .. })));
+    }
+
+    #[test]
+    fn the_content_of_a_mount_point_is_exchanged_and_kept() {
+        let disk = tempfile::tempdir().unwrap();
+        let (disk, staged) = (disk.path(), staging_inside(disk.path()));
+        fs::write(disk.join("table"), "1").unwrap();
+        for (number, text) in [(1, "2"), (2, "3")] {
+            fs::create_dir(&staged).unwrap();
+            fs::write(staged.join("table"), text).unwrap();
+            let kept = exchange_content(disk).unwrap().unwrap();
+            assert_eq!(fs::read_to_string(disk.join("table")).unwrap(), text);
+            assert_eq!(fs::read_to_string(kept.join("table")).unwrap(), number.to_string());
+            assert_eq!(fs::read_dir(disk).unwrap().count(), number + 1);
+        }
     }
 
     #[test]

@@ -41,6 +41,20 @@ impl Provider {
         Ok(())
     }
 
+    /// The services that mount the edited originals must be stopped.
+    pub(super) async fn carry_edits(&self, project: &Project) -> Result<(), Error> {
+        let (project, settings) = (project.clone(), self.settings.clone());
+        let carry =
+            move |storage: &mut Storage| storage.carry_edits(&project, &settings.workload, &settings.node);
+        for original in self.with_storage(carry).await? {
+            say(&format!(
+                "the edits of {original} weren't carried over, because the project has moved, or a service has written \
+                 the same files; apply it again"
+            ));
+        }
+        Ok(())
+    }
+
     async fn directory_of(&self, source: &Source) -> Result<PathBuf, Error> {
         match source {
             Source::Path(directory) => Ok(directory.into()),
@@ -62,8 +76,10 @@ impl Provider {
         for (path, Import { source, .. }) in self.pending_imports(project).await? {
             sources.push((path, self.directory_of(&source).await?));
         }
+        let (project, settings) = (project.clone(), self.settings.clone());
         self.with_storage(move |storage| {
             storage.make_room(&sources);
+            storage.make_room_for_edits(&project, &settings.workload, &settings.node);
             Ok(())
         })
         .await

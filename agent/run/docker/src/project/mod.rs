@@ -5,6 +5,7 @@
 //! pause and kill them like a single container.
 
 mod containers;
+mod edited;
 mod examine;
 mod give_back;
 pub(crate) mod images;
@@ -15,10 +16,12 @@ mod original;
 mod output;
 mod provision;
 mod supervision;
+mod survey;
 mod update;
 mod volumes;
 mod writers;
 
+pub use edited::EditedSource;
 pub use examine::{
     ExistingContainer, ExistingSource, Findings, HostState, Question, examine, examine_host, host_identity,
 };

@@ -251,6 +251,7 @@ impl Provider {
         services: &BTreeSet<String>,
     ) -> Result<BTreeSet<String>, Error> {
         self.copy_in(&plan.version.project).await?;
+        self.carry_edits(&plan.version.project).await?;
         let fresh = self.provide_mounts(plan, services).await?;
         let (planned, services) = (plan.clone(), services.clone());
         for seed in self.with_storage(move |storage| Ok(storage.seeds(&planned, &services))).await? {
@@ -269,6 +270,9 @@ impl Provider {
     }
 
     async fn provide_host_paths(&self, plan: &Arc<Plan>) -> Result<(), Error> {
+        for (name, options) in &plan.version.project.created_volumes {
+            super::volumes::provide(self.docker(), name, options).await?;
+        }
         let plan = plan.clone();
         self.with_storage(move |storage| storage.provide_host_paths(&plan.version.project)).await
     }

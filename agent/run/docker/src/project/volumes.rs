@@ -1,6 +1,11 @@
-//! Finds the files of the engine's volumes.
+//! Finds the files of the engine's volumes, and creates the external volumes that a host lacks.
 
-use bollard::models::Volume;
+use crate::error::{Error, has_status};
+use bollard::{
+    Docker,
+    models::{Volume, VolumeCreateRequest},
+};
+use holdfast_compose::project::VolumeOptions;
 use std::path::PathBuf;
 
 /// `None` if the engine mounts the files from elsewhere. It does that only while a container runs, so the volume's own
@@ -12,6 +17,22 @@ pub fn directory_of(volume: &Volume) -> Option<PathBuf> {
         _ if volume.driver != "local" => None,
         "" => Some(volume.mountpoint.clone().into()),
         device => is_bind.then(|| device.into()),
+    }
+}
+
+/// A volume that exists stays as it is.
+pub async fn provide(docker: &Docker, name: &str, options: &VolumeOptions) -> Result<(), Error> {
+    match docker.inspect_volume(name).await {
+        Err(error) if has_status(&error, 404) => {
+            let driver_opts = Some(options.clone().into_iter().collect());
+            let volume = VolumeCreateRequest {
+                name: Some(name.to_owned()),
+                driver_opts,
+                ..VolumeCreateRequest::default()
+            };
+            Ok(docker.create_volume(volume).await.map(drop)?)
+        }
+        found => Ok(found.map(drop)?),
     }
 }
 

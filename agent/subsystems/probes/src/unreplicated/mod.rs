@@ -103,6 +103,7 @@ fn services(local: &LocalNode, ledger: &Ledger) -> BTreeMap<String, Service> {
             uses_containers: running.driver.capabilities().uses_containers,
             data_directories: Vec::new(),
             ignored: workload.spec.ignored_paths.clone(),
+            ignored_on_host: ignored_sources(&workload.spec),
         });
         if let Some(since) = placement.serves_since(running) {
             service.healthy_since = service.healthy_since.max(UNIX_EPOCH + Duration::from_millis(since.0));
@@ -113,6 +114,12 @@ fn services(local: &LocalNode, ledger: &Ledger) -> BTreeMap<String, Service> {
         service.data_directories.clone_from(&directories);
     }
     services
+}
+
+/// The absolute paths that a Compose project mounts from its host, because `data.ignore` has them.
+fn ignored_sources(spec: &WorkloadSpec) -> Vec<String> {
+    let sources = spec.compose().into_iter().flat_map(|project| &project.volumes);
+    sources.filter(|source| search::is_ignored(&spec.ignored_paths, Path::new(source))).cloned().collect()
 }
 
 /// A hook may copy the data into the directory before each snapshot.
@@ -192,6 +199,7 @@ mod tests {
             uses_containers: true,
             data_directories: Vec::new(),
             ignored: Vec::new(),
+            ignored_on_host: Vec::new(),
         };
         let path = Path::new("/data/my app.db-wal");
         let mut scanner = Scanner::new(Findings::inherit(file_of(&describe(&service, path))));

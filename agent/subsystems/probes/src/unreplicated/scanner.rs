@@ -33,6 +33,8 @@ pub struct Service {
     /// Its own, and those of the other workloads on this host.
     pub data_directories: Vec<PathBuf>,
     pub ignored: Vec<String>,
+    /// The entries of `ignored` that may be paths of the host, although the service runs in containers.
+    pub ignored_on_host: Vec<String>,
 }
 
 /// What is known of a namespace for as long as its oldest process runs.
@@ -73,6 +75,8 @@ impl Scanner {
             // The engine's own processes see the files of the host.
             let root = Path::new("/");
             namespaces.retain(|namespace| namespace.mounts.locate(root) != host.locate(root));
+            // The services may have these at other paths.
+            directories.extend(service.ignored_on_host.iter().map(PathBuf::from));
         } else {
             // These may lead through symbolic links.
             directories.extend(service.ignored.iter().map(PathBuf::from));

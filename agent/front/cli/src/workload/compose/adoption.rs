@@ -65,6 +65,15 @@ impl Site {
         })
     }
 
+    pub fn node(&self) -> &str {
+        &self.node
+    }
+
+    /// This node, if its data is meant.
+    pub fn source_node(&self) -> Option<&str> {
+        self.is_source.then_some(&self.node)
+    }
+
     /// This node, if it has containers of the project that aren't the workload's original.
     pub fn node_of_other_installation(&self, earlier: &Project) -> Option<&str> {
         let is_original = earlier.original.as_ref().is_some_and(|original| original.node == self.node);

@@ -22,10 +22,9 @@ pub struct Target<'t> {
 }
 
 impl Target<'_> {
-    /// Whether the present version has this source as a path of its host.
+    /// Whether the present version has this source from its host.
     pub fn mounts_from_host(&self, source: &Source) -> bool {
-        let Source::Path(path) = source else { return false };
-        self.earlier.is_some_and(|earlier| earlier.host_paths.contains(path))
+        self.earlier.is_some_and(|earlier| earlier.mounts_from_host(source))
     }
 }
 

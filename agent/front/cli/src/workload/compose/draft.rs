@@ -1,7 +1,11 @@
 //! Makes the workload of a project from its files, its options, and the version that the cluster has.
 
 use super::{
-    ComposeArgs, ROLLBACK_KEEPS_DATA, adoption, age, images, imports, invalid, is_own_file, spec,
+    ComposeArgs, ROLLBACK_KEEPS_DATA, adoption, age,
+    directories::Directories,
+    edits, images, imports, invalid, is_own_file,
+    outside::Outside,
+    sharing, spec,
     stored::{NewSecret, Stored},
 };
 use crate::{
@@ -11,19 +15,22 @@ use crate::{
     workload::state,
 };
 use cluster_core::{
-    ledger::{AddressSpec, ComposeSource, FileSource, Kind, VolumeSpec, WorkloadSpec},
-    limits::{NAME_BYTES, SECRET_BYTES},
+    ledger::{AddressSpec, ComposeSource, Driver, FileSource, Kind, VolumeSpec, WorkloadSpec},
+    limits::NAME_BYTES,
 };
 use holdfast_compose::{
     config::Request,
-    differences, plain_name,
+    differences, listing, plain_name,
     program::Program,
     project::{Limits, Project},
-    translate::{Options, Translation, translate},
+    translate::{Options, Translation, outside_sources, translate},
 };
 use holdfast_config::workload::{compose::data_path, message::from_wire};
-use holdfast_proto::v1::{NodeState, Role};
-use std::path::{Path, PathBuf};
+use holdfast_proto::v1::{self, NodeState, Role};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 const USUAL_COPIES: u32 = 3;
 
@@ -144,10 +151,12 @@ impl Draft {
         })
     }
 
+    /// `workloads` are those of the cluster, and those that this command has completed so far.
     pub async fn complete(
         mut self,
         client: &CliClient,
         args: &ComposeArgs,
+        workloads: &[v1::WorkloadSpec],
         dry_run: bool,
     ) -> Result<Completed, CliError> {
         let program = Program::find().map_err(invalid)?;
@@ -165,20 +174,14 @@ impl Draft {
         let site = adoption::Site::find(client, from, &self.request, name, earlier.is_none()).await?;
         self.request.name = Some(site.project.clone());
         let config = self.request.read(&program).await.map_err(invalid)?;
-        let mut options = Options {
-            as_compose: args.as_compose
-                || earlier.as_ref().map_or(site.knows_as_compose, |earlier| earlier.as_compose),
-            allow_engine_socket: self.allow_engine_socket,
-            addresses: self.spec.addresses.iter().map(|address| address.ip).collect(),
-            data_path: self.spec.data_directory().unwrap_or_default().to_owned(),
-            named_profiles: self.named_profiles.clone(),
-            sources: earlier.as_ref().map(|earlier| earlier.sources.clone()).unwrap_or_default(),
-            is_adoption: earlier.is_none() && site.has_containers,
-            ignored_access: earlier
-                .as_ref()
-                .map(|earlier| earlier.ignored_access.clone())
-                .unwrap_or_default(),
-        };
+        let data_node = stored.as_ref().and_then(|stored| stored.data_node());
+        let mut options = self.options(args, earlier.as_ref(), &site);
+        let mut outside = Outside::default();
+        if options.as_compose {
+            outside.sources = outside_sources(&config);
+            let nodes = Vec::from_iter(data_node.into_iter().chain([site.node()]));
+            options.natures = outside.survey(client, &nodes, earlier.as_ref()).await?;
+        }
         let mut translation = translate(&config, &options);
         self.check_identity(&mut translation, earlier.as_ref(), &site);
         self.check_refusals(&translation, dry_run)?;
@@ -190,7 +193,7 @@ impl Draft {
         let target = age::Target {
             workload: &self.spec.name,
             earlier: earlier.as_ref(),
-            node: stored.as_ref().and_then(|stored| stored.data_node()),
+            node: data_node,
             image,
             choice: args.choice(),
         };
@@ -206,21 +209,22 @@ impl Draft {
             .await?;
         images::pin(&mut translation, earlier.as_ref(), args.pull, &found);
         site.adopt(&mut translation, &target, &found);
+        outside.examine_data_node(client, &translation, &target).await?;
+        outside.check_presence(&mut translation, &options, &target, site.source_node().is_some());
+        sharing::check(&mut translation, earlier.as_ref(), &self.spec.name, workloads, &|source| {
+            outside.has(source)
+        });
         let imports::Planned { bytes: imported_bytes, replaces_data, is_unproven } =
-            imports::plan(&mut translation, &target, &found);
+            imports::plan(&mut translation, &target, &found, &outside);
+        edits::plan(client, &mut translation, &target, site.source_node(), &options.data_path).await;
         translation.project.id =
             earlier.as_ref().map_or_else(request_ids::first, |earlier| earlier.id.clone());
         translation.project.limits = Limits::of(&self.spec);
         imports::record_choice(&mut translation.project, &target);
-        let value = translation.project.encode();
-        if value.len() > SECRET_BYTES {
-            translation.refusals.push(format!(
-                "the project has {} KiB with its confidential files, and may have {} KiB; store large ones with \
-                 `holdfast secret set`, and declare them as secrets with `external: true`",
-                value.len() >> 10,
-                SECRET_BYTES >> 10
-            ));
-        }
+        let value = translation.project.pack().unwrap_or_else(|why| {
+            translation.refusals.push(why);
+            Vec::new()
+        });
         self.check_refusals(&translation, dry_run)?;
         let origin = imports::origin(&translation.project, &target, &self.spec);
         self.plan_volume(stored.as_ref(), origin, imported_bytes);
@@ -242,6 +246,26 @@ impl Draft {
             replaces_data,
             is_unproven,
         })
+    }
+
+    /// Without `natures`, for which a node must be asked.
+    fn options(&self, args: &ComposeArgs, earlier: Option<&Project>, site: &adoption::Site) -> Options {
+        let new = Project { as_compose: site.knows_as_compose, ..Project::default() };
+        let present = earlier.unwrap_or(&new);
+        Options {
+            as_compose: args.as_compose || present.as_compose,
+            allow_engine_socket: self.allow_engine_socket,
+            addresses: self.spec.addresses.iter().map(|address| address.ip).collect(),
+            data_path: self.spec.data_directory().unwrap_or_default().to_owned(),
+            named_profiles: self.named_profiles.clone(),
+            sources: present.sources.clone(),
+            is_adoption: earlier.is_none() && site.has_containers,
+            ignored_access: present.ignored_access.clone(),
+            data_paths: present.data_paths().into_iter().map(str::to_owned).collect(),
+            ignored_paths: self.spec.ignored_paths.clone(),
+            natures: BTreeMap::new(),
+            home: std::env::home_dir(),
+        }
     }
 
     /// Many projects are in a directory with a name like `docker`, and a test installation is named like the real one.
@@ -270,8 +294,9 @@ impl Draft {
             return Ok(());
         }
         let refusals = translation.refusals.iter().map(|refusal| format!("error: {refusal}"));
-        let lines = translation.notes.iter().filter(|_| dry_run).cloned().chain(refusals);
-        let lines: String = lines.map(|line| format!("\n  {}", clean(&line))).collect();
+        let notes = translation.overview.iter().chain(&translation.notes).filter(|_| dry_run).cloned();
+        let lines = listing::join_similar(&Vec::from_iter(notes.chain(refusals)));
+        let lines: String = lines.into_iter().map(|line| format!("\n  {}", clean(&line))).collect();
         let file = clean(&self.request.files[0].to_string_lossy()).into_owned();
         Err(CliError::InvalidFiles(format!("{file} can't be applied as it is:{lines}")))
     }
@@ -293,21 +318,22 @@ impl Draft {
     }
 
     fn notes(&self, translation: &Translation, earlier: Option<&Project>, dry_run: bool) -> Vec<String> {
-        let is_shown = |note: &&String| dry_run || earlier.is_none() || !note.contains(" is replicated");
-        let mut notes: Vec<String> = translation.notes.iter().filter(is_shown).cloned().collect();
+        let overview = translation.overview.iter().filter(|_| dry_run || earlier.is_none());
+        let mut notes: Vec<String> = overview.chain(&translation.notes).cloned().collect();
         if self.spec.addresses.is_empty() && !translation.ports.is_empty() {
             notes.push(
                 "warning: it has no address, so its ports move to another host's address; add --address"
                     .to_owned(),
             );
         }
+        let mut notes = listing::join_similar(&notes);
         let changes =
             earlier.map(|earlier| differences::between(earlier, &translation.project)).unwrap_or_default();
         if !changes.is_empty() {
             notes.extend(changes);
-            notes.extend(
-                earlier.iter().flat_map(|earlier| differences::of_data(earlier, &translation.project)),
-            );
+            let of_data =
+                earlier.iter().flat_map(|earlier| differences::of_data(earlier, &translation.project));
+            notes.extend(listing::join_similar(&Vec::from_iter(of_data)));
             notes.push(ROLLBACK_KEEPS_DATA.to_owned());
         }
         notes
@@ -327,7 +353,12 @@ impl Draft {
             profiles: request.profiles.clone(),
             allow_engine_socket,
         };
-        spec::complete(spec, source, translation, project_file)
+        let directories = Directories::of(&translation);
+        let mut spec = spec::complete(spec, source, translation, project_file);
+        if let Driver::Compose(project) = &mut spec.driver {
+            directories.add_to(project);
+        }
+        spec
     }
 }
 

@@ -1,16 +1,22 @@
 //! Plans which volumes and directories of a host are copied in. Newer data is never replaced by older data unasked.
 
-use super::age::{Age, Target, age};
+use super::{
+    age::{Age, Target, age},
+    outside::Outside,
+};
 use crate::client::request_ids;
 use cluster_core::ledger::WorkloadSpec;
 use holdfast_common::size::size;
 use holdfast_compose::{
-    differences,
-    project::{Choice, Decision, Import, Project, Source, anonymous_path, is_within},
+    differences, listing,
+    project::{Access, Choice, Decision, Import, Project, Source, anonymous_path, is_within},
     translate::Translation,
 };
 use holdfast_proto::v1::{ExamineProjectResponse, ExaminedContainer, ExaminedSource};
 use std::{collections::BTreeMap, fs, io, path::Path};
+
+const OF_DELETED_WORKLOAD: &str = ". If the deleted workload had this source from its host, add --keep-data on the host \
+    that ran it last, and the source is copied in";
 
 #[derive(Default)]
 pub struct Planned {
@@ -52,11 +58,17 @@ fn examined<'f>(source: &Source, found: &'f ExamineProjectResponse) -> Option<&'
 }
 
 /// Sets the project's imports.
-pub fn plan(translation: &mut Translation, target: &Target<'_>, found: &ExamineProjectResponse) -> Planned {
+pub fn plan(
+    translation: &mut Translation,
+    target: &Target<'_>,
+    found: &ExamineProjectResponse,
+    outside: &Outside,
+) -> Planned {
     let (node, is_adopted) = (&found.node, !found.containers.is_empty());
     let mut planned = Planned::default();
     if let Some(earlier) = target.earlier {
         translation.project.imports.clone_from(&earlier.imports);
+        translation.project.empty_sources.clone_from(&earlier.empty_sources);
         let losses = losses(earlier, &translation.project, target.choice);
         planned.replaces_data =
             !losses.is_empty() || differences::may_hide_data(earlier, &translation.project);
@@ -64,53 +76,38 @@ pub fn plan(translation: &mut Translation, target: &Target<'_>, found: &ExamineP
     }
     let mut sources = new_sources(translation, target.earlier);
     sources.extend(anonymous_volumes(translation, &found.containers));
+    let mut report = Report::default();
     for (path, source) in sources {
         // The version has the content of a small file, unless a container may still write it.
         if translation.project.files.contains_key(&path) && !is_adopted {
             continue;
         }
-        if let Some(host) = target.node.filter(|host| host != node && target.mounts_from_host(&source)) {
-            let name = target.workload;
-            translation
-                .refusals
-                .push(format!("{name} uses {source} of {host}, so run this command on {host}"));
-            continue;
-        }
-        let has_files = |existing: &&ExaminedSource| existing.bytes > 0 || existing.remote || is_adopted;
-        let Some(existing) = examined(&source, found).filter(has_files) else {
-            translation.refusals.extend(has_files_here(&source).then(|| {
-                format!(
-                    "{source} has files that only a host of the cluster can copy in; run this command on one, or mount a \
-                     small directory with `:ro`"
-                )
-            }));
-            continue;
-        };
+        let found = findings_for(&source, target, found, outside);
+        let Some(existing) = source_with_files(translation, &path, &source, target, found) else { continue };
         let what = described(&path, &source);
         // An edit of a small file reaches the data with the version.
         let new_files = if translation.project.files.contains_key(&path) { 0 } else { existing.new_files };
         match age(&source, &ExaminedSource { new_files, ..existing.clone() }, target, found) {
-            Err(why) => translation.refusals.push(format!("{what} {why}")),
+            Err(why) => {
+                let may_be_of_host =
+                    outside.has(&source) && target.image.is_some() && existing.copied_to.is_none();
+                let hint = if may_be_of_host { OF_DELETED_WORKLOAD } else { "" };
+                translation.refusals.push(format!("{what} {why}{hint}"));
+            }
             Ok(age) => {
-                translation.notes.push(match age {
-                    Age::Older => format!(
-                        "{what} was copied in before, so the workload continues with its own, newer data"
-                    ),
-                    Age::Rejected => format!(
-                        "{what} is kept, but the workload continues with its own data wherever it has any"
-                    ),
-                    Age::Newer | Age::Unknown => {
-                        format!("{what} ({}) is copied in on {node}, and is kept", size(existing.bytes))
-                    }
-                });
+                report.add(what, &age, &found.node, existing.bytes);
                 planned.bytes += existing.bytes;
                 planned.replaces_data |= age == Age::Newer;
                 planned.is_unproven |= age == Age::Unknown;
                 let replaces = (age == Age::Newer).then(request_ids::next);
-                translation.project.imports.insert(path, Import { node: node.clone(), source, replaces });
+                translation
+                    .project
+                    .imports
+                    .insert(path, Import { node: found.node.clone(), source, replaces });
             }
         }
     }
+    translation.notes.extend(report.lines());
     if target.earlier.is_none() && translation.project.imports.is_empty() && !is_adopted {
         // Only the cluster knows which data the project had under another name, or in the place of a host's mount.
         let project = &translation.project;
@@ -125,6 +122,106 @@ pub fn plan(translation: &mut Translation, target: &Target<'_>, found: &ExamineP
         });
     }
     planned
+}
+
+/// The files of an absolute path or an external volume are those of the host that runs the project, unless only this host has
+/// any.
+fn findings_for<'f>(
+    source: &Source,
+    target: &Target<'_>,
+    here: &'f ExamineProjectResponse,
+    outside: &'f Outside,
+) -> &'f ExamineProjectResponse {
+    let has_files = |found| examined(source, found).is_some_and(|existing| existing.bytes > 0);
+    let is_meant = |there: &&'f ExamineProjectResponse| {
+        outside.has(source) && (target.mounts_from_host(source) || has_files(there) || !has_files(here))
+    };
+    outside.on_data_node.as_ref().filter(is_meant).unwrap_or(here)
+}
+
+/// `None` if there is nothing to copy in, or if it is refused.
+fn source_with_files<'f>(
+    translation: &mut Translation,
+    path: &str,
+    source: &Source,
+    target: &Target<'_>,
+    found: &'f ExamineProjectResponse,
+) -> Option<&'f ExaminedSource> {
+    let is_in_use = target.mounts_from_host(source);
+    if let Some(host) = target.node.filter(|host| *host != found.node && is_in_use) {
+        let name = target.workload;
+        translation.refusals.push(format!("{name} uses {source} of {host}, so run this command on {host}"));
+        return None;
+    }
+    let existing = examined(source, found);
+    // A container that has it may write its first files before it stops.
+    let may_get_files = is_in_use || !found.containers.is_empty();
+    if existing.is_some_and(|existing| existing.bytes > 0 || existing.remote || may_get_files) {
+        return existing;
+    }
+    if let Some(&ExaminedSource { mode: Some(mode), uid: user, gid: group, .. }) = existing
+        && matches!(source, Source::Path(_))
+        && translation.project.as_compose
+    {
+        translation.project.empty_sources.insert(path.to_owned(), Access { mode, user, group });
+    }
+    translation.refusals.extend(has_files_here(source).then(|| {
+        format!(
+            "{source} has files that only a host of the cluster can copy in; run this command on one, or mount a small \
+             directory with `:ro`"
+        )
+    }));
+    None
+}
+
+/// What happens to the sources, in one line for each outcome.
+#[derive(Default)]
+struct Report {
+    /// By node, with their size together.
+    copied: BTreeMap<String, (Vec<String>, u64)>,
+    older: Vec<String>,
+    rejected: Vec<String>,
+}
+
+impl Report {
+    fn add(&mut self, what: String, age: &Age, node: &str, bytes: u64) {
+        match age {
+            Age::Older => self.older.push(what),
+            Age::Rejected => self.rejected.push(what),
+            Age::Newer | Age::Unknown => {
+                let (sources, total) = self.copied.entry(node.to_owned()).or_default();
+                sources.push(what);
+                *total += bytes;
+            }
+        }
+    }
+
+    fn lines(self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for (node, (sources, bytes)) in self.copied {
+            let is = listing::choose(sources.len(), "is", "are");
+            lines.push(format!(
+                "{} ({}) {is} copied in on {node}, and {is} kept",
+                listing::first(&sources),
+                size(bytes)
+            ));
+        }
+        if !self.older.is_empty() {
+            let was = listing::choose(self.older.len(), "was", "were");
+            let sources = listing::first(&self.older);
+            lines.push(format!(
+                "{sources} {was} copied in before, so the workload continues with its own, newer data"
+            ));
+        }
+        if !self.rejected.is_empty() {
+            let is = listing::choose(self.rejected.len(), "is", "are");
+            let sources = listing::first(&self.rejected);
+            lines.push(format!(
+                "{sources} {is} kept, and {is} copied in only where the workload has no data of its own"
+            ));
+        }
+        lines
+    }
 }
 
 /// The node that has the data with which a new project begins.
@@ -153,8 +250,8 @@ fn losses(earlier: &Project, project: &Project, choice: Choice) -> Vec<String> {
     if !outdated.is_empty() {
         let describe = |source| {
             format!(
-                "{source} would be taken from the host again, without what the services have written there; keep it \
-                 relative and without `:ro`, or accept that with --replace-data"
+                "{source} would be taken from the host again, without what the services have written there; mount it \
+                 as before and keep it out of data.ignore, or accept that with --replace-data"
             )
         };
         return outdated.iter().map(describe).collect();

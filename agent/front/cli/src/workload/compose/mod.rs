@@ -3,12 +3,16 @@
 
 mod adoption;
 mod age;
+pub(super) mod directories;
 mod draft;
+mod edits;
 pub(super) mod give_back;
 mod images;
 mod imports;
 mod mismatch;
 mod networks;
+mod outside;
+mod sharing;
 pub(super) mod show;
 mod spec;
 mod stored;
@@ -46,7 +50,7 @@ pub struct ComposeArgs {
     /// The node whose containers and volumes are adopted (default: this host)
     #[arg(long, value_name = "NODE")]
     pub from: Option<String>,
-    /// A file or directory in the containers whose content needn't move (data.ignore); repeat it for each path
+    /// A path in the containers, or a mounted absolute path, whose content needn't move (data.ignore); repeat it for each path
     #[arg(long, value_name = "PATH")]
     pub ignore: Vec<String>,
     /// Also run the services of this profile
@@ -126,15 +130,25 @@ pub async fn complete(
     specs: &mut Vec<WorkloadSpec>,
 ) -> Result<Projects, CliError> {
     let mut projects = Vec::new();
+    let mut workloads = Vec::new();
+    if !files.is_empty() || specs.iter().any(|spec| spec.compose.is_some()) {
+        let present = super::all(client).await?.into_iter().filter(|workload| !workload.deleted);
+        workloads.extend(present.filter_map(|workload| workload.spec));
+    }
     for message in specs.iter_mut().filter(|message| message.compose.is_some()) {
         let spec = from_wire(message).map_err(|error| CliError::InvalidFiles(error.to_string()))?;
-        let completed = Draft::of_workload(client, spec).await?.complete(client, args, dry_run).await?;
+        let completed =
+            Draft::of_workload(client, spec).await?.complete(client, args, &workloads, dry_run).await?;
         *message = to_wire(&completed.spec);
+        workloads.retain(|known| known.name != message.name);
+        workloads.push(message.clone());
         projects.push(completed);
     }
     if !files.is_empty() {
-        let completed =
-            Draft::of_arguments(client, files, args).await?.complete(client, args, dry_run).await?;
+        let completed = Draft::of_arguments(client, files, args)
+            .await?
+            .complete(client, args, &workloads, dry_run)
+            .await?;
         specs.push(to_wire(&completed.spec));
         projects.push(completed);
     }
@@ -180,7 +194,7 @@ impl Projects {
             };
             let notes: Vec<String> = project.notes.iter().filter(is_shown).cloned().collect();
             change.notes.splice(0..0, notes);
-            // The notes say what has changed in the project itself.
+            // The notes say what has changed in the project itself. An agent of release 0.3 lists its file, too.
             let own = Installation::of(&project.spec.name).project().display().to_string();
             change.diff.retain(|line| line.get(4..).is_none_or(|rest| !rest.starts_with(&own)));
         }

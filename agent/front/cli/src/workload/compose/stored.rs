@@ -5,6 +5,7 @@ use crate::{
     error::CliError,
     error_json,
 };
+use cluster_core::limits::PROJECT_SECRET_PREFIX;
 use holdfast_compose::project::{Installation, Project};
 use holdfast_proto::v1::{
     ClusterSecret, DeleteSecretRequest, GetSecretRequest, GetWorkloadRequest, SetSecretRequest, Workload,
@@ -12,7 +13,6 @@ use holdfast_proto::v1::{
 };
 use std::time::{Duration, SystemTime};
 
-const PREFIX: &str = "compose.";
 /// Leaves room for the prefix and the suffix in the name of a secret.
 const WORKLOAD_BYTES: usize = 38;
 const SUFFIX_DIGITS: usize = 16;
@@ -75,7 +75,7 @@ impl NewSecret {
     /// viewers test guesses of passwords.
     pub fn new(workload: &str, value: Vec<u8>) -> Self {
         let workload = &workload[..workload.len().min(WORKLOAD_BYTES)];
-        Self { name: format!("{PREFIX}{workload}.{}", request_ids::next()), value }
+        Self { name: format!("{PROJECT_SECRET_PREFIX}{workload}.{}", request_ids::next()), value }
     }
 
     pub async fn store(&self, client: &CliClient) -> Result<(), CliError> {
@@ -98,8 +98,11 @@ pub async fn delete_unused(client: &CliClient) {
 }
 
 fn is_left_over(secret: &ClusterSecret) -> bool {
-    let suffix =
-        secret.name.strip_prefix(PREFIX).and_then(|rest| rest.split_once('.')).map(|(_, suffix)| suffix);
+    let suffix = secret
+        .name
+        .strip_prefix(PROJECT_SECRET_PREFIX)
+        .and_then(|rest| rest.split_once('.'))
+        .map(|(_, suffix)| suffix);
     let age = secret.set_at.and_then(|at| SystemTime::try_from(at).ok()?.elapsed().ok());
     suffix.is_some_and(|suffix| {
         suffix.len() == SUFFIX_DIGITS && suffix.bytes().all(|byte| byte.is_ascii_hexdigit())

@@ -1,5 +1,6 @@
 //! Tests that nothing which a service has written is replaced or deleted.
 
+mod carry;
 mod succession;
 
 use super::*;
@@ -210,12 +211,36 @@ fn a_path_of_the_host_is_created_only_at_its_first_use() {
 }
 
 #[test]
+fn a_path_whose_content_need_not_move_is_created_on_each_host() {
+    let host = Host::new();
+    let mut plan = host.plan(&bind(host.path("cache").to_str().unwrap(), "/cache"));
+    plan.version.project.created_paths.clone_from(&plan.version.project.host_paths);
+    for _each_host in 0..2 {
+        let mut storage = host.open();
+        storage.provide_host_paths(&plan.version.project).unwrap();
+        storage.commit(&plan).unwrap();
+        fs::remove_dir(host.path("cache")).unwrap();
+    }
+}
+
+#[test]
+fn an_empty_directory_keeps_its_mode() {
+    let host = Host::new();
+    let mut plan = host.plan(&bind("./files", "/files"));
+    let access = crate::project::Access { mode: 0o770, user: 0, group: 0 };
+    plan.version.project.empty_sources.insert("project/files".to_owned(), access);
+    host.start(&plan).unwrap();
+    assert_eq!(fs::metadata(host.path("data/project/files")).unwrap().permissions().mode() & 0o777, 0o770);
+}
+
+#[test]
 fn a_record_of_format_1_is_read_whole_and_a_damaged_one_is_no_new_one() {
     let host = Host::new();
     for stored in [
         include_str!("../../../fixtures/record-1.json"),
         include_str!("../../../fixtures/record-1-with-last-use.json"),
         include_str!("../../../fixtures/record-1-with-read-only.json"),
+        include_str!("../../../fixtures/record-1-with-carried.json"),
     ] {
         host.write("data/holdfast.json", stored);
         assert_eq!(serde_json::to_value(&host.open().record).unwrap(), stored.parse::<Value>().unwrap());

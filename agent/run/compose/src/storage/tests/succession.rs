@@ -203,3 +203,18 @@ fn a_stored_decision_is_read() {
         assert_eq!(project.decision, Some(Decision { id: "0a1b".to_owned(), choice }));
     }
 }
+
+#[test]
+fn a_path_that_release_0_3_had_from_the_host_never_starts_empty() {
+    let host = Host::new();
+    host.write("data/holdfast.json", r#"{ "version": 1, "host_paths": ["/srv/db"] }"#);
+    let mut version = version(&host.path("shop"), json!({ "web": { "volumes": [bind("./db", TARGET)] } }));
+    version.project.services.get_mut("web").unwrap().mounts.get_mut(TARGET).unwrap().path =
+        "host/srv/db".to_owned();
+    let mut plan = plan(version, &site(&host.path("data")));
+    assert!(matches!(host.open().check_succession(&plan), Err(Error::HostPathNotCopied(_))));
+    host.open().check_succession(&chosen(plan.clone(), Choice::Workload)).unwrap();
+    let import = Import { node: "n1".to_owned(), source: Source::Path("/srv/db".to_owned()), replaces: None };
+    plan.version.project.imports.insert("host/srv/db".to_owned(), import);
+    host.open().check_succession(&plan).unwrap();
+}
