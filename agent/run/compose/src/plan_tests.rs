@@ -81,10 +81,9 @@ fn an_update_replaces_the_changed_services_and_those_coupled_to_them() {
         differences::between(&old.version.project, &new.version.project),
         [
             "service added is added",
-            "service db is replaced, for its environment",
-            "service pool is replaced with a service that it depends on",
-            "service sidecar is replaced with a service that it depends on",
-            "service gone is removed; its data is kept",
+            "service gone is removed; the data is kept",
+            "service db is replaced (changed: environment)",
+            "services pool and sidecar are replaced together with a dependency",
         ]
     );
 }
@@ -109,6 +108,6 @@ fn a_project_of_format_1_is_read_whole() {
     let written_again: Value = serde_json::from_slice(&Project::decode(stored).unwrap().encode()).unwrap();
     assert_eq!(written_again, serde_json::from_slice::<Value>(stored).unwrap());
     let error = |bytes: &[u8]| Project::decode(bytes).unwrap_err().to_string();
-    assert!(error(br#"{"version": 2}"#).contains("a newer release"));
+    assert!(error(br#"{"version": 3}"#).contains("a newer release"));
     assert!(!error(br#"{"version": 1, "name": ["sesame"]}"#).contains("sesame"));
 }
