@@ -39,6 +39,8 @@ pub fn bodies(version: u64, generation: Generation) -> Vec<Body> {
         state,
         restarts: 1,
         last_failure: Some("exited".into()),
+        role: Default::default(),
+        problem: None,
     };
     let report = Report::Services { services: (1..).zip(states).map(service).collect() };
     vec![

@@ -18,6 +18,7 @@ mod outage;
 mod overdue;
 mod quorum;
 mod risks;
+mod services;
 mod stops;
 mod troubles;
 mod unplaceable;
@@ -72,7 +73,7 @@ pub(super) const RAISED_WHILE_STOPPED: [&str; 5] =
     [SLOW_STOP, "DiskFilling", "CertificateExpiring", "ChannelFailing", "RecipientRefused"];
 
 /// The alerts of these rules. Other alerts in the ledger aren't changed.
-pub const BUILT_IN: [&str; 41] = [
+pub const BUILT_IN: [&str; 42] = [
     "NodeDead",
     "LeaseLost",
     "AgentDown",
@@ -81,6 +82,7 @@ pub const BUILT_IN: [&str; 41] = [
     "WorkloadDown",
     "CrashLoop",
     "CheckFailing",
+    "ServiceFailing",
     SLOW_STOP,
     "JobFailed",
     "JobOverdue",
@@ -200,6 +202,7 @@ impl Rules {
         evaluation.instances();
         evaluation.overdue_instances();
         evaluation.failing_checks();
+        evaluation.failing_services();
         evaluation.slow_stops();
         evaluation.updates();
         evaluation.overdue_runs();

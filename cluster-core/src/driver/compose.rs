@@ -11,6 +11,12 @@ impl WorkloadSpec {
     pub fn compose(&self) -> Option<&ComposeSpec> {
         if let Driver::Compose(project) = &self.driver { Some(project) } else { None }
     }
+
+    /// Whether it is a project with `ComposeSpec::as_compose`.
+    #[must_use]
+    pub fn runs_as_compose(&self) -> bool {
+        self.compose().is_some_and(|project| project.as_compose)
+    }
 }
 
 impl Interface for Box<ComposeSpec> {

@@ -273,13 +273,13 @@ fn for_present_version(ledger: &Ledger, workload: &Workload, placement: &Placeme
     if placement.is_reloading() || placement.reload_error().is_some() {
         return Need::Nothing;
     }
+    // A process that is starting may not survive a signal. A project only recreates the containers whose files have
+    // changed, and may never get ready without that.
+    let recreates_containers = ledger.has(Feature::LastGoodSecrets)
+        && placement.state == InstanceState::Running
+        && !placement.services.is_empty();
     if !workload.is_outdated(placement) {
         let is_wanted = placement.reload == Some(Reload::Wanted);
-        // A process that is starting may not survive a signal. A project only recreates the containers whose files have
-        // changed, and may never get ready without that.
-        let recreates_containers = ledger.has(Feature::LastGoodSecrets)
-            && placement.state == InstanceState::Running
-            && !placement.services.is_empty();
         return if is_wanted && (serves || recreates_containers) {
             Need::Reload { generation }
         } else {
@@ -292,7 +292,7 @@ fn for_present_version(ledger: &Ledger, workload: &Workload, placement: &Placeme
     let keeps_process = may_keep(ledger, workload, placement);
     if keeps_process && running.files == workload.spec.files {
         Need::Keep { generation }
-    } else if keeps_process && serves {
+    } else if keeps_process && (serves || (recreates_containers && running.runs_as_compose())) {
         Need::Reload { generation }
     } else if workload.spec.kind == Kind::Cron {
         // A cron run ends as it began. The next one has the new specification.

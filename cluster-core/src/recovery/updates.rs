@@ -11,8 +11,8 @@ use super::{
 use crate::{
     database::volume::Volume,
     ledger::{
-        Action, Body, Cause, FailedUpdate, InstanceState, Ledger, Mark, Placement, Preparation, Readiness,
-        SecretChange, Slot, Update, Workload,
+        Action, Body, Cause, FailedUpdate, InstanceState, Ledger, Mark, Placement, Preparation, READY_CHECK,
+        Readiness, SecretChange, Slot, Update, Workload,
     },
     limits::SECRET_PROBATION_MS,
     text::{
@@ -237,7 +237,14 @@ fn progress(choices: &Choices<'_, '_>, workload: &Workload, update: Update, is_l
         if let Some(why) = failed(ledger, workload, slot, update) {
             return Progress::Failed(instances::KEEPS_FAILING.with(&[&index, &why]));
         }
-        let since = slot.ordered_at.max(update.since);
+        let mut since = slot.ordered_at.max(update.since);
+        if workload.spec.runs_as_compose() {
+            // Its services may be migrating their data, so only the workload's own checks have a time limit.
+            let running = placement.filter(|placement| placement.state == InstanceState::Running);
+            let readiness = running.and_then(|placement| placement.checks.get(READY_CHECK));
+            let Some(ready) = readiness.filter(|result| result.passing) else { continue };
+            since = since.max(ready.since);
+        }
         if longest.as_ref().is_none_or(|(before, _)| since < *before) {
             let within = Text::duration(workload.spec.update.healthy_within_ms);
             let check =

@@ -149,7 +149,15 @@ fn an_overdue_workload_still_waits_for_its_predecessor_whose_alert_covers_it() {
 fn a_project_serves_only_while_all_its_containers_are_up() {
     let mut play = running(FEATURE_LEVEL, vec![singleton("db")]);
     for (state, open_failures) in [(ServiceState::Starting, 1), (ServiceState::Healthy, 0)] {
-        let service = ServiceStatus { name: "sql".into(), number: 1, state, restarts: 0, last_failure: None };
+        let service = ServiceStatus {
+            name: "sql".into(),
+            number: 1,
+            state,
+            restarts: 0,
+            last_failure: None,
+            role: Default::default(),
+            problem: None,
+        };
         play.report("db", 0, Report::Services { services: vec![service] });
         play.run(130_000);
         assert_eq!(play.ledger.open_failures().count(), open_failures);

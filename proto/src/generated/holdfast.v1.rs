@@ -250,11 +250,16 @@ pub struct ProjectService {
     /// Since the start of the instance.
     #[prost(uint32, tag = "5")]
     pub restarts: u32,
-    /// Why it was last restarted.
+    /// Why it has last exited, or was unhealthy.
     #[prost(string, optional, tag = "6")]
     pub last_failure: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(message, optional, tag = "7")]
     pub last_failure_fact: ::core::option::Option<Fact>,
+    /// Set while it keeps failing, is unhealthy, or stays stopped. Only with `ComposeSpec.as_compose`.
+    #[prost(string, optional, tag = "8")]
+    pub problem: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "9")]
+    pub problem_fact: ::core::option::Option<Fact>,
 }
 /// An instance that may run although it isn't placed: its node was lost, or it is surplus after that node has returned.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1996,6 +2001,12 @@ pub enum ProjectServiceState {
     Healthy = 4,
     Completed = 5,
     Restarting = 6,
+    /// It fails its health check, and keeps running.
+    Unhealthy = 7,
+    /// Its restart policy doesn't start it again.
+    Exited = 8,
+    /// An operator has stopped or paused it.
+    Stopped = 9,
 }
 impl ProjectServiceState {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -2011,6 +2022,9 @@ impl ProjectServiceState {
             Self::Healthy => "PROJECT_SERVICE_STATE_HEALTHY",
             Self::Completed => "PROJECT_SERVICE_STATE_COMPLETED",
             Self::Restarting => "PROJECT_SERVICE_STATE_RESTARTING",
+            Self::Unhealthy => "PROJECT_SERVICE_STATE_UNHEALTHY",
+            Self::Exited => "PROJECT_SERVICE_STATE_EXITED",
+            Self::Stopped => "PROJECT_SERVICE_STATE_STOPPED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2023,6 +2037,9 @@ impl ProjectServiceState {
             "PROJECT_SERVICE_STATE_HEALTHY" => Some(Self::Healthy),
             "PROJECT_SERVICE_STATE_COMPLETED" => Some(Self::Completed),
             "PROJECT_SERVICE_STATE_RESTARTING" => Some(Self::Restarting),
+            "PROJECT_SERVICE_STATE_UNHEALTHY" => Some(Self::Unhealthy),
+            "PROJECT_SERVICE_STATE_EXITED" => Some(Self::Exited),
+            "PROJECT_SERVICE_STATE_STOPPED" => Some(Self::Stopped),
             _ => None,
         }
     }

@@ -10,7 +10,7 @@ use crate::{
     ledger::{Alert, CHANNEL_FAILING, Cause, Failure, Ledger, NodeState, Subject},
     text::{
         Template, Text,
-        catalogue::{alerts, checks, databases, ends, protection, volumes},
+        catalogue::{alerts, checks, compose, databases, ends, protection, volumes},
     },
 };
 
@@ -85,6 +85,7 @@ fn resolution(ledger: &Ledger, alert: &Alert) -> Text {
             ends::JOB_WAITS_NO_LONGER.with(&[&label("workload")])
         }
         "CheckFailing" => checks::ALERT_RESOLVED.with(&[&label("workload")]),
+        "ServiceFailing" => compose::SERVICE_RESOLVED.with(&[&label("workload"), &label("service")]),
         "AddressTrouble" => ends::ADDRESS_WORKS.with(&[&label("address"), &label("workload")]),
         "DatabaseDown" => ends::DATABASE_WRITES.with(&[&label("workload")]),
         "NoStandby" | "StandbyBehind" | "DatabaseLogKept" | "DatabaseTrouble" => {

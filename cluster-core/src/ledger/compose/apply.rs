@@ -1,9 +1,9 @@
 //! Records what the services of a project do, and the ports that an update in place has changed.
 
-use super::state::ServiceStatus;
+use super::state::{ServiceProblem, ServiceStatus};
 use crate::{
     ledger::{
-        EventType, Ledger, Placement, READY_CHECK, Workload, WorkloadSpec, apply::Entry,
+        EventType, InstanceState, Ledger, Placement, READY_CHECK, Workload, WorkloadSpec, apply::Entry,
         instances::apply::ReportedInstance,
     },
     limits::{CHECK_OUTPUT_BYTES, SENTENCE_BYTES, SERVICES_MAX, clip},
@@ -13,6 +13,8 @@ use std::collections::BTreeMap;
 
 impl Ledger {
     /// A service that was restarted is an event. It becomes a failure only if its instance exits or misses its deadline.
+    ///
+    /// A crash loop may last for weeks, and would displace all other events. So its restarts are none.
     pub(in crate::ledger) fn apply_services(
         &mut self,
         entry: &Entry<'_>,
@@ -36,7 +38,12 @@ impl Ledger {
         let before = core::mem::replace(&mut placement.services, services);
         self.note_files_in_volume(reported.workload);
         let node = self.node_name(reported.node);
-        for failure in restarted.iter().filter_map(|service| service.last_failure.as_ref()) {
+        let is_news = |service: &&ServiceStatus| {
+            let mut known =
+                before.iter().filter(|known| known.name == service.name && known.number == service.number);
+            known.all(|known| known.problem != Some(ServiceProblem::CrashLoop))
+        };
+        for failure in restarted.iter().filter(is_news).filter_map(|service| service.last_failure.as_ref()) {
             let summary = compose::SERVICE_RESTARTED.with(&[&reported.workload, &node, failure]);
             let fields = [("node", node.clone()), ("index", reported.index.to_string())];
             self.event(entry, EventType::InstanceExited, reported.workload, summary, &fields);
@@ -75,6 +82,15 @@ impl WorkloadSpec {
 }
 
 impl Workload {
+    /// The containers of a running project that have a problem.
+    pub fn failing_services(&self) -> impl Iterator<Item = (&Placement, &ServiceStatus)> {
+        let running =
+            self.placed().filter(|placed| placed.state == InstanceState::Running && placed.evicted.is_none());
+        let services =
+            running.flat_map(|placed| placed.services.iter().map(move |service| (placed, service)));
+        services.filter(|(_, service)| service.problem.is_some())
+    }
+
     /// Gives the instance of a project the ports of the version that it has taken on without a restart.
     pub(in crate::ledger) fn update_ports_in_place(&mut self, index: u32, version: u64) {
         let spec = self.spec_at(version);

@@ -68,8 +68,36 @@ pub struct ServiceStatus {
     pub number: u32,
     pub state: ServiceState,
     pub restarts: u32,
-    /// Why it was last restarted.
+    /// Why it has last exited, or was unhealthy.
     pub last_failure: Option<Text>,
+    /// Only with `ComposeSpec::as_compose`, as is `problem`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub role: ServiceRole,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub problem: Option<ServiceProblem>,
+}
+
+/// What a service means for the clients of its project.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ServiceRole {
+    /// Clients reach it: it publishes ports, or uses the host's network or an external one.
+    Entry,
+    /// An entry depends on it.
+    #[default]
+    Needed,
+    Side,
+}
+
+/// What people are told about a container, because it may not pass by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ServiceProblem {
+    CrashLoop,
+    /// It keeps running.
+    Unhealthy,
+    /// Its restart policy doesn't start it again.
+    Exited,
+    /// An operator has stopped or paused it.
+    Stopped,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,16 +109,50 @@ pub enum ServiceState {
     Running,
     Healthy,
     Completed,
+    /// It hasn't been up since its last failure.
     Restarting,
 }
 
 impl ServiceStatus {
     /// What the first service that isn't up waits for. A failure says more than the services that wait for it.
+    ///
+    /// While an entry works, side services and those with a problem are left out. They are reported by themselves.
     #[must_use]
     pub fn why_not_ready(services: &[Self]) -> Option<Text> {
         use ServiceState::{Restarting, Starting, Waiting};
-        let late = services.iter().filter(|service| matches!(service.state, Waiting | Starting | Restarting));
-        let first = late.min_by_key(|service| (service.last_failure.is_none(), service.state == Waiting))?;
+        let serves = Self::has_working_entry(services);
+        let has_problem = services.iter().any(|service| service.problem.is_some());
+        let is_left_out = |service: &Self| {
+            let may_wait_for_problem = service.state == Waiting && has_problem;
+            serves && (service.role == ServiceRole::Side || service.problem.is_some() || may_wait_for_problem)
+        };
+        let late = services.iter().filter(|service| {
+            matches!(service.state, Waiting | Starting | Restarting) && !is_left_out(service)
+        });
+        let first = late.min_by_key(|service| {
+            (service.role == ServiceRole::Side, service.last_failure.is_none(), service.state == Waiting)
+        })?;
         Some(first.last_failure.clone().unwrap_or_else(|| compose::WAITS_FOR_SERVICE.with(&[&first.name])))
+    }
+
+    #[must_use]
+    pub fn has_working_entry(services: &[Self]) -> bool {
+        services.iter().any(|service| {
+            service.role == ServiceRole::Entry
+                && matches!(service.state, ServiceState::Running | ServiceState::Healthy)
+        })
+    }
+
+    /// A clause that names the service. Empty without a problem.
+    #[must_use]
+    pub fn describe_problem(&self) -> Text {
+        let failure = self.last_failure.clone().unwrap_or_default();
+        match self.problem {
+            None => Text::default(),
+            Some(ServiceProblem::CrashLoop) => compose::SERVICE_KEEPS_FAILING.with(&[&failure]),
+            Some(ServiceProblem::Unhealthy) => failure,
+            Some(ServiceProblem::Exited) => compose::SERVICE_NOT_RESTARTED.with(&[&failure]),
+            Some(ServiceProblem::Stopped) => compose::SERVICE_STOPPED.with(&[&self.name]),
+        }
     }
 }

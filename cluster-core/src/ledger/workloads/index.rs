@@ -43,6 +43,8 @@ pub enum Mark {
     Related,
     /// A check with `on_failure = "alert"` fails.
     FailingCheck,
+    /// A container of its Compose project has a problem.
+    FailingService,
     /// It stays with the directory that its volume has given back.
     Directory,
     /// It hasn't accepted or proven the new value of a secret yet.
@@ -50,7 +52,7 @@ pub enum Mark {
 }
 
 impl Mark {
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 13] = [
         Self::Unsettled,
         Self::Scheduled,
         Self::Data,
@@ -61,6 +63,7 @@ impl Mark {
         Self::Database,
         Self::Related,
         Self::FailingCheck,
+        Self::FailingService,
         Self::Directory,
         Self::Rotating,
     ];
@@ -77,6 +80,7 @@ impl Mark {
             Self::Database => workload.spec.storage.has_servers(),
             Self::Related => workload.spec.has_relations(),
             Self::FailingCheck => workload.failing_checks().next().is_some(),
+            Self::FailingService => workload.failing_services().next().is_some(),
             Self::Directory => workload.directory.is_some(),
             Self::Rotating => workload.rotation.is_some(),
         }

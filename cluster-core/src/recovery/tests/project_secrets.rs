@@ -54,6 +54,8 @@ fn report_containers(play: &mut Play, containers: &[(ServiceState, u32)]) {
             state,
             restarts,
             last_failure: (restarts > 0).then(|| "service web exited".into()),
+            role: Default::default(),
+            problem: None,
         });
     play.report("db", 0, Report::Services { services: services.collect() });
 }

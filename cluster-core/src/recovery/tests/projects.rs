@@ -2,8 +2,8 @@
 
 use super::{super::harness::Play, data::with_data};
 use crate::ledger::{
-    Body, ComposeSpec, Driver, FileSource, FileSpec, Kind, PinnedImage, Placement, Reload, Reply, Report,
-    ServiceState, ServiceStatus, Storage, WorkloadSpec,
+    Body, ComposeSpec, Driver, FileSource, FileSpec, Kind, PinnedImage, Placement, READY_CHECK, Reload,
+    Reply, Report, ServiceProblem, ServiceRole, ServiceState, ServiceStatus, Storage, WorkloadSpec,
 };
 
 pub(super) fn project(content: &str, ports: &[(&str, u16)]) -> WorkloadSpec {
@@ -70,8 +70,15 @@ fn each_restart_of_a_service_is_one_event() {
         [(ServiceState::Running, 0), (ServiceState::Restarting, 1), (ServiceState::Running, 1)]
     {
         let last_failure = (restarts > 0).then(|| "service web exited".into());
-        let services =
-            vec![ServiceStatus { name: "web".to_owned(), number: 1, state, restarts, last_failure }];
+        let services = vec![ServiceStatus {
+            name: "web".to_owned(),
+            number: 1,
+            state,
+            restarts,
+            last_failure,
+            role: Default::default(),
+            problem: None,
+        }];
         play.report("db", 0, Report::Services { services: services.clone() });
         assert_eq!(placement(&play).services, services);
     }
@@ -91,4 +98,86 @@ fn a_project_is_a_singleton_with_data_and_services() {
             .commit(Body::WorkloadsApplied { specs: vec![spec.clone()], if_version: None });
         assert!(matches!(reply, Reply::Rejected(_)), "{spec:?}");
     }
+}
+
+fn as_compose(content: &str, change: impl FnOnce(&mut ComposeSpec)) -> WorkloadSpec {
+    let mut spec = project(content, &[("web-80", 80)]);
+    if let Driver::Compose(project) = &mut spec.driver {
+        project.as_compose = true;
+        change(project);
+    }
+    spec
+}
+
+fn running_as_compose() -> Play {
+    let mut play = Play::new(&[""; 3]);
+    play.apply(vec![as_compose("one", |_| {})]);
+    play.run(10_000);
+    report_readiness(&mut play, true);
+    play.run(10_000);
+    play
+}
+
+fn report_readiness(play: &mut Play, passing: bool) {
+    let (check, output) = (READY_CHECK.to_owned(), "waits for service web".into());
+    play.report("db", 0, Report::Checked { check, passing, output, starting: !passing, passed_ms_ago: None });
+}
+
+fn service(name: &str, role: ServiceRole, state: ServiceState) -> ServiceStatus {
+    ServiceStatus {
+        name: name.to_owned(),
+        number: 1,
+        state,
+        restarts: 0,
+        last_failure: None,
+        role,
+        problem: None,
+    }
+}
+
+#[test]
+fn a_failing_side_service_is_one_alert_and_no_outage() {
+    let mut play = running_as_compose();
+    let web = service("web", ServiceRole::Entry, ServiceState::Running);
+    for restarts in 3..40 {
+        let uploader = ServiceStatus {
+            restarts,
+            last_failure: Some("service uploader exited".into()),
+            problem: Some(ServiceProblem::CrashLoop),
+            ..service("uploader", ServiceRole::Side, ServiceState::Restarting)
+        };
+        play.report("db", 0, Report::Services { services: vec![web.clone(), uploader] });
+        play.run(5_000);
+    }
+    assert_eq!(
+        (play.count("alert ServiceFailing"), play.count("alert WorkloadDown")),
+        (1, 0),
+        "{:#?}",
+        play.trace
+    );
+    let events = play.ledger.events.iter().filter(|event| event.summary.contains("restarts a service"));
+    assert_eq!((events.count(), play.count("placed")), (1, 1));
+    play.report("db", 0, Report::Services { services: vec![web] });
+    play.run(5_000);
+    assert!(
+        play.ledger.alerts.values().all(|alert| alert.name != "ServiceFailing" || alert.ends_at.is_some())
+    );
+}
+
+#[test]
+fn a_slow_update_is_reported_and_can_be_replaced_but_is_not_rolled_back() {
+    let mut play = running_as_compose();
+    play.apply(vec![as_compose("two", |_| {})]);
+    let order = reload_order(&mut play).unwrap();
+    let services = vec![service("web", ServiceRole::Entry, ServiceState::Starting)];
+    play.report("db", 0, Report::Services { services });
+    report_readiness(&mut play, false);
+    play.report("db", 0, Report::Reloaded { order, result: Ok(0) });
+    play.run(400_000);
+    let workload = &play.ledger.workloads["db"];
+    assert!(workload.update.is_some() && workload.spec == as_compose("two", |_| {}));
+    assert_eq!(play.count("alert WorkloadDown"), 1, "{:#?}", play.trace);
+
+    play.apply(vec![as_compose("three", |_| {})]);
+    assert!(reload_order(&mut play).is_some(), "the unchanged services keep running");
 }

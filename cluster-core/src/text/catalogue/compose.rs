@@ -61,4 +61,10 @@ templates! {
         that had that mount; if the project doesn't run, delete the workload first. To accept the other data, add \
         --replace-data, or --keep-data for Holdfast's data of an earlier mount"
     6339 ANONYMOUS_VOLUME "an anonymous volume"
+    6340 SERVICE_STOPPED "service {0} was stopped or paused with Docker"
+    6341 SERVICE_KEEPS_FAILING "{0}; it keeps failing"
+    6342 SERVICE_NOT_RESTARTED "{0}; its restart policy doesn't start it again"
+    6343 SERVICE_FAILS "{0} on {1}: {2}"
+    6344 SERVICE_ADVICE "The other services are left alone. See `holdfast workload logs {0} {1}`."
+    6345 SERVICE_RESOLVED "service {1} of {0} is no longer failing"
 }

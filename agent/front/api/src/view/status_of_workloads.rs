@@ -1,5 +1,5 @@
-//! Reasons in the status that no count of instances shows: maintenance, checks that only alert, failed reloads, broken
-//! placement rules, and hosts that couldn't take a workload over.
+//! Reasons in the status that no count of instances shows: maintenance, checks that only alert, failing services, failed
+//! reloads, broken placement rules, and hosts that couldn't take a workload over.
 
 use super::{
     ApiView,
@@ -20,7 +20,7 @@ use cluster_core::{
     },
     text::{
         Text,
-        catalogue::{files, general, maintenance, relations, secrets, status},
+        catalogue::{compose, files, general, maintenance, relations, secrets, status},
     },
 };
 use holdfast_proto::v1::Health;
@@ -61,6 +61,16 @@ impl ApiView<'_> {
             let fails_everywhere = workload.failing_checks().count() == workload.placed().count();
             let text = general::FULL_STOP.with(&[&failing.describe(self.ledger, name)]);
             verdict.add(if fails_everywhere { Health::Critical } else { Health::Degraded }, text);
+        }
+        for (name, workload) in self.outside_maintenance(Mark::FailingService) {
+            for (placement, service) in workload.failing_services() {
+                let text = compose::SERVICE_FAILS.with(&[
+                    &name,
+                    &self.name(placement.node),
+                    &service.describe_problem(),
+                ]);
+                verdict.add(Health::Degraded, general::FULL_STOP.with(&[&text]));
+            }
         }
         for (_, workload) in self.outside_maintenance(Mark::Rotating) {
             if let Some(refusal) = workload.describe_refusal().filter(|_| workload.desired() > 0) {

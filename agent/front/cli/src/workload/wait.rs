@@ -13,7 +13,8 @@ use crate::{
     text::or_dash,
 };
 use holdfast_proto::v1::{
-    CheckState, Instance, InstanceState, PlanAction, PlannedChange, VersionState, Workload, WorkloadKind,
+    CheckState, Instance, InstanceState, PlanAction, PlannedChange, ProjectServiceState, VersionState,
+    Workload, WorkloadKind,
 };
 use std::time::{Duration, Instant};
 
@@ -86,7 +87,7 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
                 let missing = state::missing(&workload, &state::nodes(client).await);
                 let state = if missing.is_some() && state == HEALTHY { "is applied" } else { state };
                 let done = waited.then(|| format!("{name} {state} in version {}", change.version));
-                for sentence in done.into_iter().chain(missing) {
+                for sentence in done.into_iter().chain(missing).chain(failing_services(&workload)) {
                     eprintln!("{sentence}");
                 }
                 return Ok(End::Done);
@@ -112,7 +113,7 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
         let status = just_started
             .filter(|_| !is_updating(&workload))
             .unwrap_or_else(|| status(&workload, change.version));
-        if is_transferring(&workload) {
+        if is_transferring(&workload) || is_in_start_period(&workload) {
             limit_from = Instant::now();
         }
         if limit_from.elapsed() > limit(&workload) && !runs_once(&workload) {
@@ -156,6 +157,20 @@ fn is_transferring(workload: &Workload) -> bool {
         .filter(|volume| volume.transferring)
         .and_then(|volume| volume.copies.as_ref());
     copies.is_some_and(|copies| !copies.servers.iter().any(|server| server.has_trouble))
+}
+
+/// Whether a service of a project is starting, and its own health check still allows that.
+fn is_in_start_period(workload: &Workload) -> bool {
+    let project = workload.spec.as_ref().and_then(|spec| spec.compose.as_ref());
+    let mut services = workload.instances.iter().flat_map(|instance| &instance.services);
+    project.is_some_and(|project| project.as_compose)
+        && services.any(|service| service.state() == ProjectServiceState::Starting)
+}
+
+/// A project is ready although single services fail.
+fn failing_services(workload: &Workload) -> impl Iterator<Item = String> {
+    let services = workload.instances.iter().flat_map(|instance| &instance.services);
+    services.filter_map(|service| Some(format!("warning: {}", or_dash(service.problem.as_ref()?))))
 }
 
 /// Whether it is a job whose run has begun. It may take as long as it needs.

@@ -6,7 +6,10 @@ use super::{
     mounts::Binds,
     text,
 };
-use crate::project::{Condition, Coupling, Dependency, Service};
+use crate::{
+    project::{Condition, Coupling, Dependency, Service},
+    supervisor::rules::{self, UnknownPolicy},
+};
 use cluster_core::ledger::{ContainerOptions, PinnedImage, Pull};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -36,6 +39,13 @@ impl Translator<'_> {
                     self.refuse(format!("service {name}: `{key}` isn't supported; {way_out}"))
                 }
             }
+        }
+        if self.options.as_compose
+            && let Err(UnknownPolicy(policy)) = rules::record(written, &mut service.definition)
+        {
+            self.refuse(format!(
+                "service {name}: \"{policy}\" isn't a restart policy; write no, always, unless-stopped or on-failure[:N]"
+            ));
         }
         self.deploy(name, &written["deploy"], &mut service);
         self.shared_namespaces(name, written, &mut service);

@@ -132,6 +132,12 @@ impl NameService {
         started
     }
 
+    /// For a container that someone else has started.
+    pub fn open_in_running(&mut self, id: &str) {
+        self.older.clear();
+        self.open_in_new_namespaces(id);
+    }
+
     /// The container's first process begins in the engine's namespace, which is usually also that of this process.
     fn open_in_new_namespaces(&mut self, id: &str) {
         if self.group.has_no_tasks() {

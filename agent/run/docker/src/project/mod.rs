@@ -7,6 +7,7 @@
 mod containers;
 mod edited;
 mod examine;
+mod exits;
 mod give_back;
 pub(crate) mod images;
 mod imports;
@@ -80,7 +81,7 @@ pub fn prepare() -> ExitCode {
     })
 }
 
-/// Runs the project of the settings in `HOLDFAST_DRIVER` until SIGTERM, or until a service has used up its restarts.
+/// Runs the project of the settings in `HOLDFAST_DRIVER` until SIGTERM, or until the supervisor gives it up.
 #[must_use]
 pub fn run() -> ExitCode {
     process(async |settings: &ProjectSettings, docker, terminate| {

@@ -2,16 +2,19 @@
 
 use super::{
     containers::{Containers, Started},
+    exits::{self, Cause},
     output::{self, Lines, SharedOutput},
     provision::Provider,
     update::Update,
 };
 use crate::{
-    error::{Error, reason},
+    check::ask,
+    error::{Error, has_status, reason},
     follow::{ANSWER_WITHIN, EXIT_CODE_WITHIN},
     names::NameService,
     output::{Output, say, say_reason},
 };
+use bollard::errors::Error as EngineError;
 use cluster_core::{
     ledger::ServiceStatus,
     text::{Text, catalogue::compose},
@@ -41,6 +44,8 @@ const TICK_WHILE_STARTING: Duration = Duration::from_millis(100);
 const TICK: Duration = Duration::from_secs(1);
 /// How often the containers are examined although the engine has reported nothing. Engines have lost events.
 const OBSERVE_EVERY: Duration = Duration::from_secs(10);
+/// The same while a container has exited, so that `docker start` is noticed.
+const OBSERVE_EXITED_EVERY: Duration = Duration::from_secs(2);
 /// How often the read-only files are compared with the version.
 const SAVE_EDITS_EVERY: Duration = Duration::from_secs(10);
 
@@ -49,7 +54,7 @@ pub struct Supervision {
     pub(super) plan: Arc<Plan>,
     pub(super) supervisor: Supervisor,
     pub(super) update: Update,
-    /// The containers that have used up their restarts.
+    /// The failures for which the supervisor gives the project up.
     pub(super) given_up: Vec<Failure>,
     launches: JoinSet<(Key, Started)>,
     probes: JoinSet<Event>,
@@ -63,7 +68,9 @@ pub struct Supervision {
     engine_away_since: Option<Instant>,
     lacks_container: bool,
     /// It stays ready while single services restart.
-    is_ready: bool,
+    pub(super) is_ready: bool,
+    /// The data has recorded that the present version works.
+    pub(super) is_confirmed: bool,
     status: StatusWriter,
     reported: Vec<ServiceStatus>,
 }
@@ -87,6 +94,7 @@ impl Supervision {
             engine_away_since: None,
             lacks_container: false,
             is_ready: false,
+            is_confirmed: false,
             reported: Vec::new(),
         }
     }
@@ -127,7 +135,6 @@ impl Supervision {
         let changed = Arc::new(Notify::new());
         let mut watcher = JoinSet::new();
         watcher.spawn(self.containers().clone().watch(changed.clone()));
-        let mut is_confirmed = false;
         loop {
             self.observe().await?;
             if std::mem::take(&mut self.lacks_container)
@@ -146,9 +153,9 @@ impl Supervision {
             self.check_for_edits();
             while self.copiers.try_join_next().is_some() {}
             let is_quiet = self.supervisor.is_ready(Instant::now()) && !self.update.is_under_way();
-            if is_quiet && !is_confirmed {
+            if is_quiet && !self.is_confirmed {
                 self.provider.confirm(&self.plan).await;
-                is_confirmed = true;
+                self.is_confirmed = true;
             }
             select! {
                 Some(Ok((key, started))) = self.launches.join_next() => self.launched(key, started),
@@ -173,18 +180,18 @@ impl Supervision {
 
     /// Fails if no container is left, and the engine stays away.
     async fn observe(&mut self) -> Result<(), Error> {
-        if self.observed_at.is_some_and(|at| at.elapsed() < OBSERVE_EVERY) {
+        let pause =
+            if self.supervisor.exited().next().is_some() { OBSERVE_EXITED_EVERY } else { OBSERVE_EVERY };
+        if self.observed_at.is_some_and(|at| at.elapsed() < pause) {
             return Ok(());
         }
-        let (containers, services) = (self.containers(), &self.plan.version.project.services);
-        let observations = self
-            .supervisor
-            .running()
-            .map(|key| containers.observe(key.clone(), services[&key.service].completes));
-        let mut results: Vec<_> =
-            join_all(observations).await.into_iter().map(|result| result.map(Some)).collect();
+        let containers = self.containers();
+        let running = join_all(self.supervisor.running().map(|key| self.observe_running(key.clone()))).await;
+        let exited =
+            join_all(self.supervisor.exited().map(|key| containers.observe(key.clone(), false))).await;
+        let mut results: Vec<_> = running.into_iter().chain(exited).map(|result| result.map(Some)).collect();
         if results.is_empty() {
-            results.push(crate::check::ask(containers.docker.ping()).await.map(|_| None));
+            results.push(ask(containers.docker.ping()).await.map(|_| None));
         }
         self.observed_at = Some(Instant::now());
         if let Some(error) = results.iter().find_map(|result| result.as_ref().err()) {
@@ -198,12 +205,49 @@ impl Supervision {
         }
         for event in results.into_iter().flatten().flatten() {
             self.lacks_container |= matches!(event, Event::Removed(_));
-            if let Event::Exited { key, .. } | Event::Removed(key) = &event {
-                self.names.remove(key);
+            match &event {
+                Event::Exited { key, .. } | Event::Stopped(key) | Event::Removed(key) => {
+                    drop(self.names.remove(key))
+                }
+                Event::Runs(key, _) if self.supervisor.exited().any(|exited| exited == key) => {
+                    self.resume(key.clone()).await;
+                }
+                _ => {}
             }
             self.step(event);
         }
         Ok(())
+    }
+
+    async fn observe_running(&self, key: Key) -> Result<Event, EngineError> {
+        let (containers, project) = (self.containers(), &self.plan.version.project);
+        let may_complete = !project.as_compose && project.services[&key.service].completes;
+        match containers.observe(key, may_complete).await? {
+            Event::Exited { key, code, out_of_memory, .. } if project.as_compose => {
+                match exits::cause(&containers.docker, &containers.name(&key)).await {
+                    Ok(Cause::Request) => Ok(Event::Stopped(key)),
+                    Ok(cause) => {
+                        Ok(Event::Exited { key, code, out_of_memory, by_itself: cause == Cause::Itself })
+                    }
+                    Err(error) if has_status(&error, 404) => Ok(Event::Removed(key)),
+                    Err(error) => Err(error),
+                }
+            }
+            event => Ok(event),
+        }
+    }
+
+    /// Follows a container that an operator has started again.
+    async fn resume(&mut self, key: Key) {
+        let containers = self.containers();
+        let found = ask(containers.docker.inspect_container(&containers.name(&key), None)).await;
+        let Some(id) = found.ok().and_then(|found| found.id) else { return };
+        let uses_name_server = self.plan.services[&key.service].uses_name_server;
+        let mut names = uses_name_server.then(|| NameService::of_project(&containers.settings)).flatten();
+        if let Some(names) = &mut names {
+            names.open_in_running(&id);
+        }
+        self.launched(key, Started { launch: Launch::Started, names, is_missing: false });
     }
 
     fn step(&mut self, event: Event) {
@@ -230,6 +274,7 @@ impl Supervision {
                     });
                 }
                 Effect::Say(why) => say(&format!("{why}, and is restarted")),
+                Effect::Warn(why) => say(&format!("{why}, and isn't restarted")),
                 Effect::GiveUp(failure) => self.given_up.push(failure),
             }
         }
@@ -289,7 +334,7 @@ impl Supervision {
             .unwrap_or_else(|| compose::WAITS_FOR_SERVICES.text())
     }
 
-    fn report(&mut self) {
+    pub(super) fn report(&mut self) {
         let services = self.supervisor.statuses(Instant::now());
         if services != self.reported
             && self.files().is_some_and(|files| files.write_services(&services).is_ok())

@@ -1,9 +1,14 @@
 //! Takes on another version while the project runs: replaces the changed services, and goes back if they don't stay up.
+//!
+//! With `as_compose`, time alone never rolls an update back, because a new service may be migrating its data.
 
 use super::supervision::Supervision;
 use crate::{error::Error, output::say};
 use cluster_core::text::{Text, ToText as _, catalogue::compose};
-use holdfast_compose::{plan::Plan, supervisor::SETTLED_AFTER};
+use holdfast_compose::{
+    plan::Plan,
+    supervisor::{Outcome, SETTLED_AFTER, Trial},
+};
 use std::{
     collections::BTreeSet,
     sync::Arc,
@@ -27,6 +32,7 @@ enum Stage {
     Trying {
         earlier: Arc<Plan>,
         since: Instant,
+        trial: Trial,
     },
 }
 
@@ -47,27 +53,56 @@ impl Supervision {
                 Some(Ok(Err(error))) => self.finish_update(Err(error.to_text())),
                 Some(Err(panic)) => self.finish_update(Err(panic.to_string().into())),
             },
-            Stage::Trying { earlier, since } => {
-                let (earlier, waited) = (earlier.clone(), since.elapsed());
-                let limit = Duration::from_millis(self.plan.version.project.limits.healthy_within_ms);
-                let now = Instant::now();
-                if let Some(failure) = self.given_up.first() {
-                    return self.go_back(earlier, failure.why.clone()).await;
-                } else if self.supervisor.is_settled(now) {
-                    self.provider
-                        .remove_other_files(Some(self.plan.clone()))
-                        .await
-                        .unwrap_or_else(|error| say(&error.to_string()));
-                    self.provider.confirm(&self.plan).await;
-                    self.finish_update(Ok(()));
-                } else if waited >= limit + SETTLED_AFTER {
-                    return self
-                        .go_back(earlier, compose::UPDATE_TOO_SLOW.with(&[&limit, &self.why_not_ready()]))
-                        .await;
+            Stage::Trying { earlier, since, trial } => {
+                let (earlier, waited, trial) = (earlier.clone(), since.elapsed(), trial.clone());
+                match self.judge_update(&trial, waited) {
+                    Outcome::Open => {}
+                    Outcome::Kept => self.keep_update(&trial).await,
+                    Outcome::Failed(why) => return self.go_back(earlier, why).await,
                 }
             }
         }
         Ok(())
+    }
+
+    fn judge_update(&mut self, trial: &Trial, waited: Duration) -> Outcome {
+        let (now, project) = (Instant::now(), &self.plan.version.project);
+        let outcome = if project.as_compose {
+            // The supervisor repeats it if it still applies after the update.
+            self.given_up.clear();
+            self.supervisor.outcome(now, trial)
+        } else if let Some(failure) = self.given_up.first() {
+            Outcome::Failed(failure.why.clone())
+        } else if self.supervisor.is_settled(now) {
+            Outcome::Kept
+        } else {
+            Outcome::Open
+        };
+        let limit = Duration::from_millis(project.limits.healthy_within_ms);
+        if outcome != Outcome::Open || waited < limit + SETTLED_AFTER {
+            outcome
+        } else if project.as_compose && !(trial.is_rotation && self.supervisor.has_late_service(trial)) {
+            // No other version could be applied while the outcome is open.
+            Outcome::Kept
+        } else {
+            Outcome::Failed(compose::UPDATE_TOO_SLOW.with(&[&limit, &self.why_not_ready()]))
+        }
+    }
+
+    async fn keep_update(&mut self, trial: &Trial) {
+        self.provider
+            .remove_other_files(Some(self.plan.clone()))
+            .await
+            .unwrap_or_else(|error| say(&error.to_string()));
+        if self.plan.version.project.as_compose && self.supervisor.is_starting_after(Instant::now(), trial) {
+            // The ledger then doesn't take the version for a good one, and tells people if that lasts.
+            self.is_ready = false;
+            self.is_confirmed = false;
+            self.report();
+        } else {
+            self.provider.confirm(&self.plan).await;
+        }
+        self.finish_update(Ok(()));
     }
 
     fn begin_update(&mut self) {
@@ -84,7 +119,9 @@ impl Supervision {
         let (earlier, changed) = (self.plan.clone(), self.plan.changed_by(&next));
         if changed.is_empty() {
             self.supervisor.replace(Instant::now(), &next.version.project, &changed, &changed);
-            self.provider.confirm(&next).await;
+            if self.is_ready || !next.version.project.as_compose {
+                self.provider.confirm(&next).await;
+            }
             self.plan = next;
             self.finish_update(Ok(()));
             return Ok(());
@@ -95,10 +132,12 @@ impl Supervision {
             return Ok(());
         }
         say(&format!("updating {}", Vec::from_iter(changed.iter().map(String::as_str)).join(", ")));
+        let trial =
+            self.supervisor.trial(Instant::now(), &earlier.version.project, &next.version.project, &changed);
         if let Err(error) = self.switch_to(next, &changed).await {
             return self.go_back(earlier, error.to_text()).await;
         }
-        self.update.stage = Stage::Trying { earlier, since: Instant::now() };
+        self.update.stage = Stage::Trying { earlier, since: Instant::now(), trial };
         Ok(())
     }
 

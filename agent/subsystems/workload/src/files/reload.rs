@@ -18,7 +18,11 @@ use cluster_core::{
 use futures::future::join_all;
 use holdfast_files::Transaction;
 use holdfast_guard::{
-    client_files::ClientFiles, guard::check::Answer, spec::StopMethod, state::Phase, sys::ProcessId,
+    client_files::{ClientFiles, Readiness},
+    guard::check::Answer,
+    spec::StopMethod,
+    state::Phase,
+    sys::ProcessId,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use std::{io, time::Duration};
@@ -136,6 +140,7 @@ impl Reloading {
         let changes_files = staged.changes_files();
         let applied = self.check_and_apply(staged).await?;
         let outcome = match self.notify().await {
+            Ok(()) if self.is_project_starting() => Ok(()),
             Ok(()) => self.verify(passing).await,
             failed => failed,
         };
@@ -217,6 +222,13 @@ impl Reloading {
             }
             self.main_process()?;
         }
+    }
+
+    /// A new service may be migrating its data, which failing checks must not interrupt.
+    fn is_project_starting(&self) -> bool {
+        let status = || ClientFiles::of(self.target.state.spec.instance).status();
+        self.new.spec.runs_as_compose()
+            && status().is_some_and(|status| status.readiness == Readiness::Starting)
     }
 
     fn signal_process(&self, signal: StopSignal) -> Result<(), Text> {

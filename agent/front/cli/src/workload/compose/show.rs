@@ -33,8 +33,8 @@ pub fn services(workload: &Workload, view: RenderContext) -> Option<String> {
     let mut table = Table::new(&["SERVICE", "STATE", "IMAGE", "VERSION", "RESTARTS", "LAST FAILURE"]);
     for service in &running {
         use ProjectServiceState::{Completed, Healthy, Running};
-        let tone =
-            if matches!(service.state(), Running | Healthy | Completed) { Tone::Good } else { Tone::Warn };
+        let is_up = matches!(service.state(), Running | Healthy | Completed);
+        let tone = if is_up && service.problem.is_none() { Tone::Good } else { Tone::Warn };
         let number = if service.number > 1 { format!(" {}", service.number) } else { String::new() };
         let recorded = images.get(&service.name).filter(|image| image.name == service.image);
         table.row([

@@ -4,22 +4,26 @@ use super::*;
 use crate::testing::project;
 use serde_json::{Value, json};
 
-struct Play {
-    supervisor: Supervisor,
-    now: Instant,
-    in_maintenance: bool,
+pub(super) struct Play {
+    pub supervisor: Supervisor,
+    pub now: Instant,
+    pub in_maintenance: bool,
     /// The effects since the last `take`, such as `launch db`.
     seen: Vec<String>,
 }
 
-fn key(service: &str) -> Key {
+pub(super) fn key(service: &str) -> Key {
     Key { service: service.to_owned(), number: 1 }
 }
 
 impl Play {
     fn new(services: Value, fresh: &[&str]) -> Self {
+        Self::of(&project(services), fresh)
+    }
+
+    pub fn of(project: &Project, fresh: &[&str]) -> Self {
         let (now, fresh) = (Instant::now(), fresh.iter().map(|name| (*name).to_owned()).collect());
-        let supervisor = Supervisor::new(now, &project(services), &fresh);
+        let supervisor = Supervisor::new(now, project, &fresh);
         Self { supervisor, now, in_maintenance: false, seen: Vec::new() }
     }
 
@@ -32,7 +36,7 @@ impl Play {
     }
 
     /// Only the service `db` has a health check.
-    fn step(&mut self, event: Event) {
+    pub fn step(&mut self, event: Event) {
         let mut effects = Vec::new();
         self.supervisor.step(self.now, event, &mut effects);
         for effect in effects {
@@ -49,19 +53,19 @@ impl Play {
                 }
                 Effect::Probe(key) => self.seen.push(format!("probe {}", key.service)),
                 Effect::GiveUp(failure) => self.seen.push(format!("give up: {}", failure.why)),
-                Effect::Say(_) => {}
+                Effect::Say(_) | Effect::Warn(_) => {}
             }
         }
     }
 
-    fn wait(&mut self, ms: u64) {
+    pub fn wait(&mut self, ms: u64) {
         for _ in 0..ms / 100 {
             self.now += Duration::from_millis(100);
             self.step(Event::Tick { in_maintenance: self.in_maintenance });
         }
     }
 
-    fn exit(&mut self, service: &str, code: u8, by_itself: bool) {
+    pub fn exit(&mut self, service: &str, code: u8, by_itself: bool) {
         self.step(Event::Exited { key: key(service), code, by_itself, out_of_memory: false });
     }
 
@@ -76,7 +80,7 @@ impl Play {
         self.now - began
     }
 
-    fn take(&mut self) -> Vec<String> {
+    pub fn take(&mut self) -> Vec<String> {
         std::mem::take(&mut self.seen)
     }
 }
