@@ -6,7 +6,10 @@
 use cluster_core::time::WallTime;
 use holdfast_proto::{milliseconds, timestamp};
 use prost_types::Timestamp;
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+};
 
 /// A value that a message has as `W`.
 pub trait ToWire<W> {
@@ -35,6 +38,8 @@ pub enum InvalidValue {
     Port { name: String, port: u32 },
     #[error("\"{}\" isn't an IP address", .0.escape_debug())]
     Ip(String),
+    #[error("\"{}\" isn't an IP address with a port", .0.escape_debug())]
+    IpAndPort(String),
     #[error("the provider of an address's cloud is missing or unknown")]
     CloudProvider,
     #[error("a secret names neither a file, a variable nor a secret of the cluster")]
@@ -204,6 +209,18 @@ impl ToWire<String> for IpAddr {
 impl FromWire<String> for IpAddr {
     fn from_wire(text: &String) -> Result<Self, InvalidValue> {
         text.parse().map_err(|_| InvalidValue::Ip(text.clone()))
+    }
+}
+
+impl ToWire<String> for SocketAddr {
+    fn to_wire(&self) -> String {
+        self.to_string()
+    }
+}
+
+impl FromWire<String> for SocketAddr {
+    fn from_wire(text: &String) -> Result<Self, InvalidValue> {
+        text.parse().map_err(|_| InvalidValue::IpAndPort(text.clone()))
     }
 }
 

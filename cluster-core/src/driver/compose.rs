@@ -38,7 +38,10 @@ impl Interface for Box<ComposeSpec> {
     }
 
     fn level(&self) -> u16 {
-        let has_lists = !(self.directories.is_empty() && self.networks.is_empty() && self.volumes.is_empty());
+        let has_lists = !(self.directories.is_empty()
+            && self.networks.is_empty()
+            && self.volumes.is_empty()
+            && self.bound_ports.is_empty());
         if self.as_compose || has_lists { 5 } else { 4 }
     }
 

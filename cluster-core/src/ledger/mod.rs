@@ -50,7 +50,7 @@ pub use crate::driver::{
     docker::{DockerSpec, Pull},
 };
 pub use access::state::*;
-pub use addresses::{arrivals::*, cloud::*, serving::Serving, state::*};
+pub use addresses::{arrivals::*, cloud::*, ports::HostPort, serving::Serving, state::*};
 pub use alerts::{config::*, posted::POSTED_PREFIX, state::*};
 pub use apply::UnsupportedLevel;
 pub use away::state::Away;

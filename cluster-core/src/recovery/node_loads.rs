@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     ids::NodeId,
-    ledger::{Kind, Ledger, Mark, Node, Placement, Workload, WorkloadSpec},
+    ledger::{HostPort, Kind, Ledger, Mark, Node, Placement, Workload, WorkloadSpec},
 };
 use core::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +22,7 @@ pub struct NodeLoads {
     /// Nodes that have as many starts under way as they may, none of which has ended for a while.
     stuck: BTreeSet<NodeId>,
     /// How many instances have each port.
-    ports: BTreeMap<NodeId, BTreeMap<u16, u32>>,
+    ports: BTreeMap<NodeId, BTreeMap<HostPort, u32>>,
     /// The data directories that instances use, or that have their newest data.
     paths: BTreeMap<NodeId, Vec<OwnPath>>,
     /// Thousandths of a CPU and bytes of memory that are promised to instances.
@@ -80,8 +80,15 @@ impl NodeLoads {
             }
         }
         // A surplus replica has its ports until it has ended.
-        for (_, away) in ledger.all_away() {
-            loads.take_ports(away.placement.node, away.placement.ports.values().copied());
+        for (name, away) in ledger.all_away() {
+            let spec = ledger.workloads.get(name).map(|workload| workload.spec_of(&away.placement));
+            for &number in away.placement.ports.values() {
+                match spec {
+                    Some(spec) => loads.take_ports(away.placement.node, spec.host_ports(number)),
+                    None => loads
+                        .take_ports(away.placement.node, [HostPort::on_all_addresses(number)].into_iter()),
+                }
+            }
         }
         for (name, workload) in ledger.workloads.marked(Mark::Data) {
             for (index, slot) in &workload.slots {
@@ -143,7 +150,13 @@ impl NodeLoads {
 
     fn taken_port(&self, spec: &WorkloadSpec, node: NodeId) -> Option<u16> {
         let taken = self.ports.get(&node)?;
-        spec.ports.values().copied().find(|port| taken.contains_key(port))
+        let is_taken = |wanted: &HostPort| {
+            let from_number = taken.range(HostPort::on_all_addresses(wanted.number)..).map(|(port, _)| *port);
+            from_number
+                .take_while(|port| port.number == wanted.number)
+                .any(|port| port.conflicts_with(*wanted))
+        };
+        spec.fixed_ports().find(is_taken).map(|port| port.number)
     }
 
     /// A workload on this node that keeps `spec` away. The rules of others never keep a workload from its data: they leave.
@@ -175,7 +188,7 @@ impl NodeLoads {
     }
 
     pub(super) fn include(&mut self, workload: &Workload, placement: &Placement) {
-        self.take_ports(placement.node, workload.ports_of(placement).values().copied());
+        self.take_ports(placement.node, workload.taken_ports(placement));
         self.count(workload, placement.node, is_first_start(placement));
     }
 
@@ -183,11 +196,11 @@ impl NodeLoads {
     pub(super) fn leave_out(&mut self, workload: &Workload, placement: &Placement) {
         self.refused.get_mut().clear();
         let node = placement.node;
-        for port in workload.ports_of(placement).values() {
+        for port in workload.taken_ports(placement) {
             let ports = self.ports.entry(node).or_default();
-            let left = ports.remove(port).unwrap_or_default().saturating_sub(1);
+            let left = ports.remove(&port).unwrap_or_default().saturating_sub(1);
             if left > 0 {
-                ports.insert(*port, left);
+                ports.insert(port, left);
             }
         }
         let spec = &workload.spec;
@@ -203,7 +216,7 @@ impl NodeLoads {
         }
     }
 
-    fn take_ports(&mut self, node: NodeId, ports: impl Iterator<Item = u16>) {
+    fn take_ports(&mut self, node: NodeId, ports: impl Iterator<Item = HostPort>) {
         self.refused.get_mut().clear();
         let taken = self.ports.entry(node).or_default();
         ports.for_each(|port| *taken.entry(port).or_default() += 1);
@@ -222,7 +235,7 @@ impl NodeLoads {
     }
 
     fn reserve_ports(&mut self, workload: &Workload, node: NodeId) {
-        self.take_ports(node, workload.spec.ports.values().copied().filter(|port| *port != 0));
+        self.take_ports(node, workload.spec.fixed_ports());
     }
 
     /// Sets the nodes that placements don't wait for.

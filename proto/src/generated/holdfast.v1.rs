@@ -1137,6 +1137,9 @@ pub struct ComposeSpec {
     pub networks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "8")]
     pub volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// `IP:PORT` for the ports that it publishes only on single addresses. Its other ports take all addresses of the host.
+    #[prost(string, repeated, tag = "9")]
+    pub bound_ports: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// How the command line has read a project. Paths are relative to the project's directory.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

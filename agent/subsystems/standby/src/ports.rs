@@ -135,6 +135,11 @@ impl Sockets {
                 let sockets = if is_used { listeners.of(is_udp) } else { &[] };
                 let sockets: Vec<&Listener> =
                     sockets.iter().filter(|socket| socket.address.port() == number).collect();
+                let bound: Vec<IpAddr> = spec.host_ports(number).filter_map(|port| port.ip).collect();
+                if is_used && !bound.is_empty() {
+                    ports.extend(bound.into_iter().map(|ip| Port { number, is_udp, ip: Some(ip) }));
+                    continue;
+                }
                 // A socket on a single address may be that of another program, such as a local resolver. The engine
                 // holds the sockets of containers.
                 let is_published =
@@ -170,7 +175,7 @@ fn socket_inodes(processes: &[u32]) -> BTreeSet<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cluster_core::ledger::Kind;
+    use cluster_core::ledger::{ComposeSpec, Driver, Kind};
     use std::net::{TcpListener, UdpSocket};
 
     /// Leaves out the ports of other tests.
@@ -206,6 +211,20 @@ mod tests {
         assert!(Listeners::default().collision(&ports).is_some());
         drop(listener);
         assert_eq!(Listeners::default().collision(&ports), None);
+    }
+
+    #[test]
+    fn a_project_needs_a_port_only_on_the_address_that_it_publishes() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let number = listener.local_addr().unwrap().port();
+        for (ip, collides) in [([127, 0, 0, 1], true), ([127, 0, 87, 3], false)] {
+            let mut spec = WorkloadSpec::new("web", Kind::Singleton, &[]);
+            spec.ports.insert("http".to_owned(), number);
+            let project = ComposeSpec { bound_ports: vec![(ip, number).into()], ..ComposeSpec::default() };
+            spec.driver = Driver::Compose(Box::new(project));
+            let ports = Sockets::default().ports(&spec, &[], &Listeners::default());
+            assert_eq!(Listeners::default().collision(&ports).is_some(), collides, "{ip:?}");
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@ pub(super) mod arrivals;
 #[cfg(test)]
 mod arrivals_tests;
 pub(super) mod cloud;
-mod ports;
+pub(super) mod ports;
 pub(super) mod serving;
 pub(super) mod state;
 #[cfg(test)]

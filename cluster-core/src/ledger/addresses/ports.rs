@@ -1,16 +1,66 @@
-//! Gives each placement its ports of the host. No two instances on a node have the same one.
+//! Gives each placement its ports of the host. No two instances on a node have the same one, unless each publishes it
+//! only on addresses of its own.
 
 use crate::{
     ids::{Generation, NodeId},
     ledger::{
-        InstanceState, Ledger, Placement, PortProtocol, Rejection, RejectionReason, Workload, apply::reject,
-        instances::apply::ReportedInstance,
+        InstanceState, Ledger, Placement, PortProtocol, Rejection, RejectionReason, Workload, WorkloadSpec,
+        apply::reject, instances::apply::ReportedInstance,
     },
     limits::ASSIGNED_PORTS,
 };
+use core::net::IpAddr;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// A port of a host, for TCP and UDP alike.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct HostPort {
+    pub number: u16,
+    /// `None` for all addresses.
+    pub ip: Option<IpAddr>,
+}
+
+impl HostPort {
+    #[must_use]
+    pub const fn on_all_addresses(number: u16) -> Self {
+        Self { number, ip: None }
+    }
+
+    #[must_use]
+    pub fn conflicts_with(self, other: Self) -> bool {
+        self.number == other.number && self.ip.zip(other.ip).is_none_or(|(own, theirs)| own == theirs)
+    }
+}
+
+impl WorkloadSpec {
+    /// What an instance takes of its host if it has the port with this number.
+    pub fn host_ports(&self, number: u16) -> impl Iterator<Item = HostPort> {
+        let bound = self.compose().into_iter().flat_map(|project| &project.bound_ports);
+        let mut ips =
+            bound.filter(move |bound| bound.port() == number).map(|bound| Some(bound.ip())).peekable();
+        let all_addresses = ips.peek().is_none().then_some(None);
+        ips.chain(all_addresses).map(move |ip| HostPort { number, ip })
+    }
+
+    /// Without those that the ledger assigns.
+    pub fn fixed_ports(&self) -> impl Iterator<Item = HostPort> {
+        self.ports.values().filter(|number| **number != 0).flat_map(|number| self.host_ports(*number))
+    }
+
+    /// Whether an instance can't start on a host on which this port is taken.
+    #[must_use]
+    pub fn needs_port(&self, taken: HostPort) -> bool {
+        self.fixed_ports().any(|own| own.conflicts_with(taken))
+    }
+}
+
 impl Workload {
+    /// `ports_of`, with their addresses.
+    pub fn taken_ports<'w>(&'w self, placement: &'w Placement) -> impl Iterator<Item = HostPort> {
+        let spec = self.spec_of(placement);
+        self.ports_of(placement).values().flat_map(|number| spec.host_ports(*number))
+    }
+
     /// The ports of the host that this placement has.
     #[must_use]
     pub fn ports_of<'w>(&'w self, placement: &'w Placement) -> &'w BTreeMap<String, u16> {
@@ -70,8 +120,9 @@ impl Ledger {
         };
         let mut taken: BTreeSet<u16> = BTreeSet::new();
         for (other, index, placement) in self.placements_on(node) {
+            let spec = self.workloads[other].spec_of(placement);
             for (port, number) in self.workloads[other].ports_of(placement) {
-                if workload.spec.ports.values().any(|wanted| wanted == number) {
+                if spec.host_ports(*number).any(|taken| workload.spec.needs_port(taken)) {
                     let message = format!(
                         "port {number} of {} is taken by {other} {index} ({port})",
                         self.node_name(node)

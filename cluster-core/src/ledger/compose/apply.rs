@@ -58,8 +58,11 @@ impl Ledger {
             return false;
         }
         let others = self.placements_on(placement.node).filter(|(name, ..)| *name != workload.spec.name);
-        let mut taken = others.flat_map(|(_, _, other)| other.ports.values());
-        taken.any(|port| workload.spec.ports.values().any(|wanted| wanted == port))
+        let mut taken = others.flat_map(|(name, _, other)| {
+            let spec = self.workloads[name].spec_of(other);
+            other.ports.values().flat_map(|number| spec.host_ports(*number))
+        });
+        taken.any(|port| workload.spec.needs_port(port))
     }
 }
 

@@ -4,6 +4,7 @@ use crate::{
     ledger::{Pull, is_default},
     text::{Text, catalogue::compose},
 };
+use core::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -27,6 +28,9 @@ pub struct ComposeSpec {
     /// The volumes that it mounts, by their names in the engine.
     #[serde(default, skip_serializing_if = "is_default")]
     pub volumes: Vec<String>,
+    /// The addresses of the ports that it publishes only on single addresses. Its other ports take all addresses of the host.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub bound_ports: Vec<SocketAddr>,
 }
 
 /// How the command line has read the project. Hosts don't use it.

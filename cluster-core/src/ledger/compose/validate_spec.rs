@@ -21,11 +21,14 @@ pub(crate) fn check(spec: &WorkloadSpec, project: &ComposeSpec) -> Checked {
         [&project.host_paths, &project.external_networks, &source.files, &source.env_files, &source.profiles];
     let is_valid = (1..=SERVICES_MAX).contains(&project.images.len())
         && lists.iter().all(|list| list.len() <= VOLUMES_MAX)
+        && project.bound_ports.len() <= ComposeSpec::BOUND_PORTS_MAX
         && project.texts().all(|text| is_text(text));
     ensure(is_valid, || compose::INVALID_PROJECT.with(&[name, &SERVICES_MAX, &VOLUMES_MAX]))
 }
 
 impl ComposeSpec {
+    pub const BOUND_PORTS_MAX: usize = 256;
+
     pub(crate) fn texts(&self) -> impl Iterator<Item = &String> {
         let of_images = self.images.iter().flat_map(|(service, image)| {
             [service, &image.name]

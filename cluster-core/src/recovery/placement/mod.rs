@@ -227,7 +227,9 @@ pub(crate) fn describe(
         Reason::Maintenance => ledger.maintenance.describe(&workload.spec.name),
         Reason::PortTaken(port) => {
             let by = ledger.placements_on(id).find(|(name, _, placement)| {
-                ledger.workloads[*name].ports_of(placement).values().any(|taken| *taken == port)
+                ledger.workloads[*name]
+                    .taken_ports(placement)
+                    .any(|taken| taken.number == port && workload.spec.needs_port(taken))
             });
             match by {
                 Some((name, index, _)) => placement::PORT_TAKEN_BY.with(&[&port, &name, &index]),

@@ -5,6 +5,7 @@ use crate::ledger::{
     Body, ComposeSpec, Driver, FileSource, FileSpec, Kind, PinnedImage, Placement, READY_CHECK, Reload,
     Reply, Report, ServiceProblem, ServiceRole, ServiceState, ServiceStatus, Storage, WorkloadSpec,
 };
+use core::net::SocketAddr;
 
 pub(super) fn project(content: &str, ports: &[(&str, u16)]) -> WorkloadSpec {
     let images = [("web".to_owned(), PinnedImage { name: "web".to_owned(), ..PinnedImage::default() })];
@@ -180,4 +181,33 @@ fn a_slow_update_is_reported_and_can_be_replaced_but_is_not_rolled_back() {
 
     play.apply(vec![as_compose("three", |_| {})]);
     assert!(reload_order(&mut play).is_some(), "the unchanged services keep running");
+}
+
+#[test]
+fn projects_share_a_host_if_their_addresses_for_a_port_differ() {
+    for (first, second, is_shared) in [
+        (Some("10.0.0.100:80"), Some("10.0.0.101:80"), true),
+        (Some("127.0.0.1:80"), Some("127.0.0.1:80"), false),
+        (Some("10.0.0.100:80"), None, false),
+        (None, Some("10.0.0.101:80"), false),
+    ] {
+        let mut play = Play::new(&[""]);
+        for (name, bound) in [("db", first), ("wiki", second)] {
+            let bind = |project: &mut ComposeSpec| {
+                project.bound_ports.extend(bound.map(|at| at.parse::<SocketAddr>().unwrap()))
+            };
+            let mut spec = WorkloadSpec { name: name.to_owned(), ..as_compose("one", bind) };
+            let mut parts = spec.storage.to_parts();
+            parts.data.as_mut().unwrap().path = format!("/srv/{name}");
+            spec.storage = parts.into();
+            play.apply(vec![spec]);
+            play.run(10_000);
+        }
+        assert_eq!(
+            play.count("placed"),
+            1 + usize::from(is_shared),
+            "{first:?}, {second:?}: {:#?}",
+            play.trace
+        );
+    }
 }
