@@ -51,6 +51,7 @@ use holdfast_peer::{
     findings::SentReport,
     following::FollowItem,
     gossip::GossipListener,
+    images::{Archive, WantedImage},
     process::Process,
     read_index::ReadIndexAnswer,
     recording::{Frame, Observation},
@@ -72,6 +73,7 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(600);
 pub struct Handler {
     pub vault: Arc<Vault>,
     pub setups: Setups,
+    pub(super) images: super::images::Images,
     pub identity: Identity,
     pub incarnation: Incarnation,
     pub membership: ClusterMembership,
@@ -256,6 +258,15 @@ impl PeerHandler for Handler {
     fn setups(&self, cluster: ClusterId) -> Result<&Setups, Refused> {
         self.check_cluster(cluster)?;
         Ok(&self.setups)
+    }
+
+    fn image(&self, cluster: ClusterId, wanted: WantedImage) -> BoxFuture<'_, Result<Archive, Refused>> {
+        Box::pin(async move {
+            self.check_cluster(cluster)?;
+            let image = self.replica.read(|ledger| super::images::recorded(ledger, &wanted));
+            let image = image.ok_or_else(|| Refused::No("the workload has no such image".into()))?;
+            self.images.archive(&self.identity.cluster_name, &image).await
+        })
     }
 
     fn secret_keys(&self, cluster: ClusterId, from: NodeId) -> Result<String, Refused> {

@@ -4,6 +4,7 @@ pub mod duplicates;
 mod fault;
 pub mod gossip_handler;
 pub mod handler;
+mod images;
 
 use crate::{base::Base, cluster::ClusterLink};
 use gossip_handler::GossipHandler;
@@ -46,6 +47,7 @@ pub fn handler(
     });
     Arc::new(Handler {
         setups: base.setups.clone(),
+        images: images::Images::new(),
         connections: cluster.connections.clone(),
         vault: base.vault.clone(),
         identity: local.identity.clone(),

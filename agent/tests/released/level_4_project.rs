@@ -67,6 +67,7 @@ fn completed(mut spec: WorkloadSpec) -> WorkloadSpec {
             content: Some("03".to_owned()),
             platform: Some("linux/amd64".to_owned()),
             pull: Pull::Never,
+            origin: None,
         };
         project.images.insert("web".to_owned(), image);
         project.host_paths.push("/mnt/photos".to_owned());

@@ -42,7 +42,11 @@ impl Interface for Box<ComposeSpec> {
             && self.networks.is_empty()
             && self.volumes.is_empty()
             && self.bound_ports.is_empty());
-        if self.as_compose || has_lists { 5 } else { 4 }
+        if self.as_compose || has_lists || self.images.values().any(|image| image.origin.is_some()) {
+            5
+        } else {
+            4
+        }
     }
 
     fn needs(&self, _spec: &WorkloadSpec) -> Vec<String> {

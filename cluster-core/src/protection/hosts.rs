@@ -8,7 +8,7 @@ use crate::{
     ledger::{Concern, Confirming, Ledger, Node, NodeState, Role, Workload},
     recovery::{
         Heard,
-        obstacles::obstacle,
+        obstacles::{missing_image, obstacle},
         placement::{Reason, describe, why_unavailable},
         relations::partner,
         reservations::start_problem,
@@ -49,6 +49,8 @@ enum Cause {
     Placement(Reason),
     /// Placement excludes no host for what all hosts lack, or for a prediction. But the start would fail.
     Obstacle,
+    /// Unlike a download, the image may be lost with the running host.
+    ImageNotCopied,
     NoCopy,
     /// The rest of its group has a copy there.
     NoCopyForGroup,
@@ -72,9 +74,11 @@ impl<'w> Exclusion<'w> {
         match self.cause {
             Cause::NoCopy | Cause::Reserve => Remedy::Nothing,
             Cause::ReplicaFailed => Remedy::Return,
-            Cause::Obstacle | Cause::NoCopyForGroup | Cause::CopyBehind | Cause::CopyImpaired => {
-                Remedy::Repair
-            }
+            Cause::Obstacle
+            | Cause::ImageNotCopied
+            | Cause::NoCopyForGroup
+            | Cause::CopyBehind
+            | Cause::CopyImpaired => Remedy::Repair,
             Cause::Placement(reason) => match reason {
                 R::Unexamined | R::OtherUnexamined | R::Preparing | R::Busy => Remedy::Time,
                 R::Draining | R::Maintenance => Remedy::EndOfDrain,
@@ -184,6 +188,9 @@ impl Survey<'_> {
             Cause::Placement(reason) => describe(self.ledger, workload, &self.loads, id, node, reason),
             Cause::Obstacle => reported_problem(workload, node).cloned().unwrap_or_default(),
             Cause::NoCopy | Cause::NoCopyForGroup => protection::NO_COPY.text(),
+            Cause::ImageNotCopied => {
+                describe(self.ledger, workload, &self.loads, id, node, Reason::Preparing)
+            }
             Cause::Reserve => protection::RESERVE.text(),
             Cause::CopyBehind => protection::COPY_BEHIND.text(),
             Cause::CopyImpaired => protection::COPY_IMPAIRED.text(),
@@ -219,6 +226,9 @@ impl Survey<'_> {
         }
         let state = self.problem_of_state(id, node, copies.is_some()).map(Cause::Placement);
         let cause = match self.what_it_lacks(workload, id, node) {
+            Some(Cause::Placement(Reason::Preparing)) if missing_image(workload, node).is_some() => {
+                state.or(Some(Cause::ImageNotCopied))
+            }
             passing @ Some(Cause::Placement(Reason::Unexamined | Reason::Preparing)) => state.or(passing),
             // The lost replicas of a dead host keep their ports.
             Some(Cause::Placement(Reason::PortTaken(_))) if node.state != NodeState::Alive => state,

@@ -1,12 +1,12 @@
-//! Whether a host has what a workload needs to start: its secrets, its downloads, its programs and its users.
+//! Whether a host has what a workload needs to start: its secrets, its downloads, its images, its programs and its users.
 
 use super::places::fulfils;
 use crate::{
     ids::NodeId,
-    ledger::{Ledger, Node, NodeState, Obstacle, Role, Workload},
+    ledger::{Ledger, Node, NodeState, Obstacle, PinnedImage, Role, Workload},
     text::{
         Text,
-        catalogue::{placement, secrets},
+        catalogue::{compose, placement, secrets},
     },
 };
 
@@ -40,14 +40,16 @@ pub fn hindrance(ledger: &Ledger, workload: &Workload, id: NodeId) -> Option<Hin
     if let Some(why) = workload.spec.secret_names().find_map(|name| why_unreadable(ledger, name, id)) {
         return Some(Hindrance::Missing(why));
     }
-    let download = missing_download(workload, node);
+    let download = missing_download(workload, node)
+        .map(|path| placement::DOWNLOADING.with(&[&path]))
+        .or_else(|| Some(compose::IMAGE_NOT_COPIED.with(&[&missing_image(workload, node)?.name])));
     match obstacle(workload, node) {
         Some(obstacle)
             if download.is_some() || obstacle.lacks_secret || !is_missing_everywhere(ledger, workload) =>
         {
             Some(Hindrance::Missing(obstacle.text.clone()))
         }
-        _ => download.map(|path| Hindrance::Preparing(placement::DOWNLOADING.with(&[&path]))),
+        _ => download.map(Hindrance::Preparing),
     }
 }
 
@@ -105,4 +107,10 @@ fn missing_download<'w>(workload: &'w Workload, node: &Node) -> Option<&'w str> 
     let (path, _) =
         workload.spec.files.iter().find(|(_, file)| file.sha256().is_some_and(|sum| !has(sum)))?;
     Some(path)
+}
+
+/// An image that the host still has to get from another one.
+#[must_use]
+pub fn missing_image<'w>(workload: &'w Workload, node: &Node) -> Option<&'w PinnedImage> {
+    workload.spec.compose()?.local_images().find(|image| !node.has_image(image))
 }

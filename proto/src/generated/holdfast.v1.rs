@@ -1171,6 +1171,9 @@ pub struct PinnedImage {
     /// A checksum of its layers and settings, which is the same on hosts that have imported the same archive.
     #[prost(string, optional, tag = "6")]
     pub content: ::core::option::Option<::prost::alloc::string::String>,
+    /// The node that had the image at `apply`, if no registry may have it. The agents then copy it to each other.
+    #[prost(string, optional, tag = "7")]
+    pub origin: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// 0: no limit.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

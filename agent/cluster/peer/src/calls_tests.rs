@@ -45,6 +45,13 @@ impl PeerHandler for Answers {
     fn setups(&self, _: ClusterId) -> Result<&crate::setups::Setups, Refused> {
         unreachable!("no test calls this")
     }
+    fn image(
+        &self,
+        _: ClusterId,
+        _: crate::images::WantedImage,
+    ) -> BoxFuture<'_, Result<crate::images::Archive, Refused>> {
+        unreachable!("no test calls this")
+    }
     fn secret_keys(&self, _: ClusterId, _: NodeId) -> Result<String, Refused> {
         unreachable!()
     }

@@ -17,6 +17,7 @@ pub mod enrolment;
 pub mod findings;
 pub mod following;
 pub mod gossip;
+pub mod images;
 pub mod metadata;
 pub mod process;
 pub mod raft;

@@ -15,6 +15,7 @@ use crate::{
     findings::{SentReport, opinion_to_wire, report_from_wire},
     following::{self, FollowItem},
     gossip::{GossipListener, accept},
+    images::{self, Archive, WantedImage},
     raft,
     raft_message::RaftMessage,
     read_index::{self, ReadIndexAnswer},
@@ -73,6 +74,8 @@ pub trait PeerHandler: Send + Sync + 'static {
     fn authority_key(&self, cluster: ClusterId, from: NodeId) -> Result<String, Refused>;
     /// The setups of the services that run here.
     fn setups(&self, cluster: ClusterId) -> Result<&Setups, Refused>;
+    /// The archive of an image that a workload has recorded.
+    fn image(&self, cluster: ClusterId, wanted: WantedImage) -> BoxFuture<'_, Result<Archive, Refused>>;
     /// The keys for secrets, for the member `from`.
     fn secret_keys(&self, cluster: ClusterId, from: NodeId) -> Result<String, Refused>;
     /// Refuses a request for another node, which may have had this agent's address before. `to` is 0 in requests of
@@ -535,6 +538,20 @@ impl<H: PeerHandler> pb::peer_service_server::PeerService for Peer<H> {
         self.handler.check_sender(&sender, NodeId(from))?;
         let changed = self.handler.setups(ClusterId(cluster_id))?.changed_since(known);
         Ok(Response::new(pb::GetSetupsResponse { changed }))
+    }
+
+    type GetImageStream = Answers<pb::GetImageResponse>;
+
+    async fn get_image(
+        &self,
+        request: Request<pb::GetImageRequest>,
+    ) -> Result<Response<Self::GetImageStream>, Status> {
+        let sender = Sender::of(&request);
+        let pb::GetImageRequest { cluster_id, from, to, workload, id } = request.into_inner();
+        self.handler.check_request_recipient(NodeId(to))?;
+        self.handler.check_sender(&sender, NodeId(from))?;
+        let archive = self.handler.image(ClusterId(cluster_id), WantedImage { workload, id }).await?;
+        Ok(Response::new(Box::pin(images::to_wire(archive))))
     }
 
     async fn get_secret_keys(

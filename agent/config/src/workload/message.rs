@@ -136,7 +136,7 @@ convert_struct! {
 }
 
 convert_struct! { Ulimit <=> Ulimit { soft, hard } }
-convert_struct! { PinnedImage <=> PinnedImage { name, digest, id, content, platform, pull } }
+convert_struct! { PinnedImage <=> PinnedImage { name, digest, id, content, platform, pull, origin } }
 convert_struct! { ComposeSource <=> ComposeSource { files, env_files, profiles, allow_engine_socket } }
 convert_struct! {
     ComposeSpec(project) <=> ComposeSpec(message) { source = or_default(message.source.as_ref())?, images, host_paths, external_networks,

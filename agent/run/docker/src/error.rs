@@ -37,6 +37,7 @@ pub enum Error {
     /// The text is from `reason`.
     Request(Text),
     ImageNotHere(String),
+    ImageNotCopied(String),
     OtherImage {
         name: String,
         id: String,
@@ -82,6 +83,7 @@ impl ToText for Error {
             Self::Project(error) => error.to_text(),
             Self::Request(why) => compose::ENGINE_REQUEST_FAILED.with(&[why]),
             Self::ImageNotHere(name) => compose::IMAGE_NOT_HERE.with(&[name]),
+            Self::ImageNotCopied(name) => compose::IMAGE_NOT_COPIED.with(&[name]),
             Self::OtherImage { name, id } => compose::OTHER_IMAGE.with(&[name, id]),
             Self::NoDocker => compose::NEEDS_DOCKER.text(),
             Self::OriginalRuns(project) => compose::ORIGINAL_RUNS.with(&[project]),

@@ -19,6 +19,7 @@ mod follow;
 mod health;
 mod image;
 pub mod inventory;
+pub mod kept;
 mod names;
 mod output;
 pub mod project;

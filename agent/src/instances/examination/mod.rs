@@ -4,6 +4,7 @@
 //! cost doesn't grow with the number of workloads.
 
 mod downloads;
+mod images;
 mod projects;
 
 use cluster_core::{
@@ -11,8 +12,8 @@ use cluster_core::{
     host::Findings,
     ids::RequestId,
     ledger::{
-        Body, Examination, Feature, FileSpec, Ledger, Node, Obstacle, Role, Workload, WorkloadSpec,
-        service_of_volume,
+        Body, Examination, Feature, FileSpec, Ledger, Node, Obstacle, PinnedImage, Role, Workload,
+        WorkloadSpec, service_of_volume,
     },
     limits::{OBSTACLES_MAX, SENTENCE_BYTES},
     recovery::places::fulfils,
@@ -27,6 +28,7 @@ use holdfast_workload::{
     files::{Installation, unit_file},
     health_checks::Process,
 };
+use images::LocalImages;
 use projects::Projects;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -55,6 +57,8 @@ struct Known {
     version: u64,
     /// The checksums of the downloads of all its versions.
     downloads: BTreeSet<String>,
+    /// `Workload::local_images`.
+    images: BTreeSet<PinnedImage>,
     is_project: bool,
 }
 
@@ -65,6 +69,7 @@ pub struct Examiner {
     findings: watch::Sender<Findings>,
     downloads: Downloads,
     projects: Projects,
+    images: LocalImages,
     known: BTreeMap<String, Known>,
     found: Examination,
     /// The ledger's position at the last look, and the highest version up to there.
@@ -85,9 +90,10 @@ impl Examiner {
         findings: watch::Sender<Findings>,
     ) -> Self {
         Self {
+            projects: Projects::new(local.clone()),
+            images: LocalImages::new(local.identity.cluster_name.clone()),
             local,
             downloads: Downloads::new(store.clone()),
-            projects: Projects::new(),
             store,
             secrets,
             findings,
@@ -124,6 +130,10 @@ impl Examiner {
                 Ok(()) = observations.changed() => {}
                 Some(sum) = self.downloads.next_finished() => {
                     let users = self.known.iter().filter(|(_, known)| known.downloads.contains(&sum));
+                    self.due.extend(users.map(|(name, _)| name.clone()));
+                }
+                Some(()) = self.images.changed() => {
+                    let users = self.known.iter().filter(|(_, known)| !known.images.is_empty());
                     self.due.extend(users.map(|(name, _)| name.clone()));
                 }
                 projects = self.projects.next_change() => self.due.extend(projects),
@@ -189,7 +199,12 @@ impl Examiner {
         self.downloads.forget_failures(&workload.spec);
         self.known.insert(
             name.clone(),
-            Known { version: workload.version, downloads, is_project: workload.spec.compose().is_some() },
+            Known {
+                version: workload.version,
+                downloads,
+                images: workload.local_images().cloned().collect(),
+                is_project: workload.spec.compose().is_some(),
+            },
         );
         self.due.insert(name);
     }
@@ -199,6 +214,7 @@ impl Examiner {
         if !due.is_empty() {
             let needed = self.known.values().flat_map(|known| &known.downloads).cloned().collect();
             self.found.downloads = self.downloads.retain(needed).await;
+            self.retain_images();
             self.projects.retain(|name| self.known.contains_key(name));
             let specs: Vec<WorkloadSpec> = self.local.read(|ledger| {
                 let unchanged = |name: &String| {
@@ -235,6 +251,14 @@ impl Examiner {
             through: self.through,
             blocked: self.found.obstacles.keys().cloned().collect(),
         });
+    }
+
+    fn retain_images(&mut self) {
+        let wanted = self.known.values().flat_map(|known| &known.images).cloned().collect();
+        let me = self.local.identity.node;
+        let reported =
+            self.local.read(|ledger| Some(ledger.nodes.get(&me)?.examination.as_ref()?.downloads.clone()));
+        self.found.downloads.extend(self.images.retain(wanted, &reported.unwrap_or_default()));
     }
 
     /// A service with a volume starts only on the hosts of its copies.

@@ -1,7 +1,8 @@
-//! Pulls the images of Compose projects before this host needs them, and finds out why its engine couldn't start one.
+//! Pulls or copies the images of Compose projects before this host needs them, and finds out why its engine couldn't start one.
 
+use super::images::{copy_missing, why_unusable};
 use cluster_core::{
-    ledger::{ComposeSpec, WorkloadSpec},
+    ledger::{ComposeSpec, PinnedImage, WorkloadSpec},
     text::Text,
 };
 use holdfast_docker::{
@@ -9,6 +10,7 @@ use holdfast_docker::{
     project::{HostState, examine_host},
 };
 use holdfast_guard::sys::OWN_PROGRAM;
+use holdfast_node::LocalNode;
 use holdfast_workload::preparations::download;
 use std::{
     collections::BTreeMap,
@@ -28,6 +30,8 @@ const RETRY_EVERY: Duration = Duration::from_secs(5);
 /// The pause after a failed pull. It doubles each time.
 const PULL_PAUSE_MIN: Duration = Duration::from_secs(10);
 const PULL_PAUSE_MAX: Duration = Duration::from_secs(600);
+/// The same if other hosts provide images. They limit no requests, and one that has an image may return at any time.
+const COPY_PAUSE_MAX: Duration = Duration::from_secs(40);
 const PULLS_AT_ONCE: usize = 2;
 
 struct Watched {
@@ -37,14 +41,16 @@ struct Watched {
 }
 
 pub struct Projects {
+    local: LocalNode,
     watched: BTreeMap<String, Watched>,
     pulls: Arc<Semaphore>,
     changed: Arc<Notify>,
 }
 
 impl Projects {
-    pub fn new() -> Self {
+    pub fn new(local: LocalNode) -> Self {
         Self {
+            local,
             watched: BTreeMap::new(),
             pulls: Arc::new(Semaphore::new(PULLS_AT_ONCE)),
             changed: Arc::default(),
@@ -59,8 +65,14 @@ impl Projects {
         };
         if self.watched.get(&spec.name).is_none_or(|watched| watched.project != *project) {
             let (found, problem) = watch::channel(None);
-            let task =
-                tokio::spawn(keep_ready(project.clone(), self.pulls.clone(), found, self.changed.clone()));
+            let task = tokio::spawn(keep_ready(
+                self.local.clone(),
+                spec.name.clone(),
+                project.clone(),
+                self.pulls.clone(),
+                found,
+                self.changed.clone(),
+            ));
             let watched = Watched { project: project.clone(), problem, _task: AbortOnDropHandle::new(task) };
             self.watched.insert(spec.name.clone(), watched);
         }
@@ -80,28 +92,30 @@ impl Projects {
 
 /// An engine that doesn't answer changes nothing: it may just be restarting.
 async fn keep_ready(
+    local: LocalNode,
+    workload: String,
     project: ComposeSpec,
     pulls: Arc<Semaphore>,
     found: watch::Sender<Option<Text>>,
     changed: Arc<Notify>,
 ) {
-    let images = holdfast_docker::Settings {
-        project_images: project.images.values().cloned().collect(),
-        ..Default::default()
-    };
+    let local_images: Vec<PinnedImage> = project.local_images().cloned().collect();
     let (mut pull_at, mut pull_pause) = (Instant::now(), PULL_PAUSE_MIN);
     loop {
         let examined_at = SystemTime::now();
         let state = examine_host(&project).await;
         let problem = match &state {
-            Ok(HostState::Ready) => None,
+            Ok(HostState::Ready) => why_unusable(&local, &local_images).await,
             Ok(HostState::Unfit(why)) => Some(why.clone()),
             Ok(HostState::LacksImages) if Instant::now() >= pull_at => {
                 let _turn = pulls.acquire().await;
-                let error = download(OWN_PROGRAM.as_ref(), &images).await.err();
+                let copied = copy(&local, &workload, &local_images).await;
+                let pause_max = if copied.is_ok() { PULL_PAUSE_MAX } else { COPY_PAUSE_MAX };
+                let pulled =
+                    pull(project.images.values().filter(|image| !image.is_local()).cloned().collect()).await;
+                let error = copied.and(pulled).err();
                 pull_at = Instant::now() + pull_pause;
-                pull_pause =
-                    if error.is_some() { (pull_pause * 2).min(PULL_PAUSE_MAX) } else { PULL_PAUSE_MIN };
+                pull_pause = if error.is_some() { (pull_pause * 2).min(pause_max) } else { PULL_PAUSE_MIN };
                 error
             }
             Ok(HostState::LacksImages) | Err(_) => found.borrow().clone(),
@@ -117,4 +131,20 @@ async fn keep_ready(
             let _removed_or_due = timeout(EXAMINE_EVERY, await_removal(examined_at)).await;
         }
     }
+}
+
+/// The containerd image store gives each image a digest, so a registry may have such an image after all.
+async fn copy(local: &LocalNode, workload: &str, images: &[PinnedImage]) -> Result<(), Text> {
+    for image in images.iter().filter(|image| image.digest.is_some()) {
+        let _other_hosts_have_it = pull(vec![image.clone()]).await;
+    }
+    copy_missing(local, workload, images).await
+}
+
+async fn pull(project_images: Vec<PinnedImage>) -> Result<(), Text> {
+    if project_images.is_empty() {
+        return Ok(());
+    }
+    let settings = holdfast_docker::Settings { project_images, ..Default::default() };
+    download(OWN_PROGRAM.as_ref(), &settings).await
 }

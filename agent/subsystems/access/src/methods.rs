@@ -184,6 +184,7 @@ const METHODS: &[(&str, &[(&str, Needs)])] = &[
             ("ShareConnections", Needs::Node),
             ("TestAddress", Needs::Node),
             ("GetSetups", Needs::Node),
+            ("GetImage", Needs::Node),
             ("Observe", Needs::Node),
             ("Leave", Needs::OwnHost),
             ("Probe", Needs::Node),

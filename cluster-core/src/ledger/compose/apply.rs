@@ -1,9 +1,9 @@
 //! Records what the services of a project do, and the ports that an update in place has changed.
 
-use super::state::{ServiceProblem, ServiceStatus};
+use super::state::{ComposeSpec, PinnedImage, ServiceProblem, ServiceStatus};
 use crate::{
     ledger::{
-        EventType, InstanceState, Ledger, Placement, READY_CHECK, Workload, WorkloadSpec, apply::Entry,
+        EventType, InstanceState, Ledger, Node, Placement, READY_CHECK, Workload, WorkloadSpec, apply::Entry,
         instances::apply::ReportedInstance,
     },
     limits::{CHECK_OUTPUT_BYTES, SENTENCE_BYTES, SERVICES_MAX, clip},
@@ -84,7 +84,24 @@ impl WorkloadSpec {
     }
 }
 
+impl Node {
+    /// Whether the host has reported that it has this one of `ComposeSpec::local_images`.
+    #[must_use]
+    pub fn has_image(&self, image: &PinnedImage) -> bool {
+        self.examination
+            .as_ref()
+            .zip(image.id.as_ref())
+            .is_some_and(|(found, id)| found.downloads.contains(id))
+    }
+}
+
 impl Workload {
+    /// `ComposeSpec::local_images` of all versions, because a rollback needs the earlier ones.
+    pub fn local_images(&self) -> impl Iterator<Item = &PinnedImage> {
+        let specs = self.versions.iter().filter_map(|version| version.spec.as_deref()).chain([&self.spec]);
+        specs.filter_map(WorkloadSpec::compose).flat_map(ComposeSpec::local_images)
+    }
+
     /// The containers of a running project that have a problem.
     pub fn failing_services(&self) -> impl Iterator<Item = (&Placement, &ServiceStatus)> {
         let running =

@@ -55,9 +55,25 @@ pub struct PinnedImage {
     pub content: Option<String>,
     pub platform: Option<String>,
     pub pull: Pull,
+    /// The node that had the image at `apply`, if no registry may have it. The agents then copy it to each other.
+    /// Only with `ComposeSpec::as_compose`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub origin: Option<String>,
+}
+
+impl ComposeSpec {
+    /// The images that the agents copy to each other.
+    pub fn local_images(&self) -> impl Iterator<Item = &PinnedImage> {
+        self.images.values().filter(|image| image.is_local())
+    }
 }
 
 impl PinnedImage {
+    #[must_use]
+    pub const fn is_local(&self) -> bool {
+        self.origin.is_some() && self.id.is_some()
+    }
+
     #[must_use]
     pub const fn is_pinned(&self) -> bool {
         self.digest.is_some() || self.id.is_some()

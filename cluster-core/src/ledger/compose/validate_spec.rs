@@ -37,6 +37,7 @@ impl ComposeSpec {
                 .chain(&image.id)
                 .chain(&image.content)
                 .chain(&image.platform)
+                .chain(&image.origin)
         });
         let source = &self.source;
         let lists =

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Examination {
     /// The workloads that the host couldn't start.
     pub obstacles: BTreeMap<String, Obstacle>,
-    /// The checksums of the files that it has downloaded.
+    /// The checksums of the files that it has downloaded, and the ids of the `ComposeSpec::local_images` that it has.
     pub downloads: BTreeSet<String>,
     /// By workload. Only with `Feature::HostObservations`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

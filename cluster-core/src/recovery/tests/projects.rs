@@ -2,8 +2,8 @@
 
 use super::{super::harness::Play, data::with_data};
 use crate::ledger::{
-    Body, ComposeSpec, Driver, FileSource, FileSpec, Kind, PinnedImage, Placement, READY_CHECK, Reload,
-    Reply, Report, ServiceProblem, ServiceRole, ServiceState, ServiceStatus, Storage, WorkloadSpec,
+    Body, ComposeSpec, Driver, Examination, FileSource, FileSpec, Kind, PinnedImage, Placement, READY_CHECK,
+    Reload, Reply, Report, ServiceProblem, ServiceRole, ServiceState, ServiceStatus, Storage, WorkloadSpec,
 };
 use core::net::SocketAddr;
 
@@ -210,4 +210,23 @@ fn projects_share_a_host_if_their_addresses_for_a_port_differ() {
             play.trace
         );
     }
+}
+
+#[test]
+fn a_project_starts_only_on_a_host_that_has_reported_its_local_image() {
+    let mut play = Play::new(&[""; 3]);
+    let id = "sha256:01".to_owned();
+    play.apply(vec![as_compose("one", |project| {
+        let image = project.images.get_mut("web").unwrap();
+        image.id = Some(id.clone());
+        image.origin = Some("elsewhere".to_owned());
+    })]);
+    play.run(20_000);
+    assert_eq!(play.count("placed"), 0);
+    for node in Vec::from_iter(play.ledger.nodes.keys().copied()) {
+        let found = Examination { downloads: [id.clone()].into(), ..Examination::default() };
+        play.commit(Body::HostExamined { node, found });
+    }
+    play.run(5_000);
+    assert_eq!(play.count("placed"), 1);
 }

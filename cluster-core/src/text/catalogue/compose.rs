@@ -67,4 +67,9 @@ templates! {
     6343 SERVICE_FAILS "{0} on {1}: {2}"
     6344 SERVICE_ADVICE "The other services are left alone. See `holdfast workload logs {0} {1}`."
     6345 SERVICE_RESOLVED "service {1} of {0} is no longer failing"
+    6346 IMAGE_NOT_COPIED "image {0} hasn't been copied to this host yet"
+    6347 IMAGE_COPY_FAILED "image {0} can't be copied from {1}"
+    6348 IMAGE_NOWHERE "no running host has image {0} in the recorded version, which came from {1}; start that \
+        host, or build the image again and apply the project with --pull"
+    6349 OTHER_ARCHITECTURE "image {0} was built for {1}, and this host has {2}"
 }

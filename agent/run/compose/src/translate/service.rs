@@ -60,10 +60,17 @@ impl Translator<'_> {
 
     fn image(&mut self, name: &str, written: &Value) -> PinnedImage {
         let policy = text(&written["pull_policy"]);
-        if written["image"].is_null() {
+        let is_built = self.options.as_compose && !written["build"].is_null();
+        // Compose looks for such an image in no registry.
+        let is_only_built = is_built && (written["image"].is_null() || policy == "build");
+        if is_built {
+            self.note(format!(
+                "service {name}: after `docker compose build`, apply again to update its image"
+            ));
+        } else if written["image"].is_null() {
             self.refuse(format!(
-                "service {name}: Holdfast doesn't build images; add `image: REGISTRY/NAME:TAG`, and run \
-                 `docker compose build --push`"
+                "service {name}: without --as-compose, built images aren't copied; add that option, or add \
+                 `image: REGISTRY/NAME:TAG` and run `docker compose build --push`"
             ));
         } else if !written["build"].is_null() {
             self.note(format!(
@@ -73,10 +80,11 @@ impl Translator<'_> {
         if ["always", "daily", "weekly", "refresh"].contains(&policy) || policy.starts_with("every_") {
             self.result.always_pulled.insert(name.to_owned());
         }
+        let usual = || format!("{}-{name}", self.result.project.name);
         PinnedImage {
-            name: text(&written["image"]).to_owned(),
+            name: written["image"].as_str().map_or_else(usual, str::to_owned),
             platform: written["platform"].as_str().map(str::to_owned),
-            pull: if policy == "never" { Pull::Never } else { Pull::Missing },
+            pull: if policy == "never" || is_only_built { Pull::Never } else { Pull::Missing },
             ..PinnedImage::default()
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::{
     error::{Error, has_status},
-    image,
+    image, kept,
     settings::Settings,
 };
 use bollard::{Docker, models::ImageInspect};
@@ -25,6 +25,10 @@ pub async fn find(docker: &Docker, pinned: &PinnedImage) -> Result<Option<ImageI
         if let Some(found) = inspect(docker, &reference).await? {
             return Ok(Some(found));
         }
+    }
+    // Another build may differ in what the checksum of its content leaves out, such as its health check.
+    if pinned.is_local() {
+        return kept::find_copy(docker, pinned).await;
     }
     let named = inspect(docker, &pinned.name).await?;
     Ok(named.filter(|named| pinned.content.is_some() && content_of(named) == pinned.content))
@@ -50,6 +54,7 @@ pub async fn provide(
     }
     let (platform, missing) = (pinned.platform.as_deref(), || Error::ImageNotHere(pinned.name.clone()));
     match by_digest(pinned) {
+        None if pinned.is_local() => return Err(Error::ImageNotCopied(pinned.name.clone())),
         _ if pinned.pull == Pull::Never => {}
         Some(reference) => image::pull(docker, settings, &reference, platform).await?,
         None if pinned.id.is_none() => image::pull(docker, settings, &pinned.name, platform).await?,
@@ -85,7 +90,8 @@ pub fn describe(found: &ImageInspect, name: &str) -> LocalImage {
         found.repo_tags.iter().flatten().any(|known| short(known) == format!("{}:{tag}", short(repository)));
     let config = found.config.clone().unwrap_or_default();
     LocalImage {
-        reference: if has_name { name.to_owned() } else { id.clone() },
+        // The next build takes the name, while a rollback may still create containers of this image.
+        reference: if has_name && !kept::is_kept(found) { name.to_owned() } else { id.clone() },
         id,
         volumes: config.volumes.unwrap_or_default(),
         exposes_dns: config.exposed_ports.iter().flatten().any(|port| port.starts_with("53/")),

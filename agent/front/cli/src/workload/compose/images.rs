@@ -52,11 +52,17 @@ pub fn pin(
         let offered =
             answer.image.as_ref().and_then(|image| PinnedImage::from_wire(image).ok()).unwrap_or_default();
         let (pin, note) = choose(&wanted, &offered, answer.problem.as_deref(), &found.node);
+        let is_copied = translation.project.as_compose && may_be_in_no_registry(pin, wanted.image.pull);
+        let origin = is_copied.then(|| pin.origin.clone().unwrap_or_else(|| found.node.clone()));
+        if wanted.recorded != Some(pin) && pin.id.is_some() && pin.digest.is_none() {
+            translation.notes.push(note_of_local_image(&pin.name, &found.node, is_copied));
+        }
         chosen.push((
             PinnedImage {
                 digest: pin.digest.clone(),
                 id: pin.id.clone(),
                 content: pin.content.clone(),
+                origin,
                 ..wanted.image.clone()
             },
             wanted.image.clone(),
@@ -70,6 +76,23 @@ pub fn pin(
     }
 }
 
+/// The containerd image store gives each image its id as a digest, also one that was built there.
+fn may_be_in_no_registry(image: &PinnedImage, pull: Pull) -> bool {
+    image.id.is_some()
+        && image.content.is_some()
+        && (image.digest.is_none() || image.digest == image.id || pull == Pull::Never)
+}
+
+fn note_of_local_image(name: &str, node: &str, is_copied: bool) -> String {
+    if is_copied {
+        format!("image {name} is from no registry, and is copied from {node} to the other hosts")
+    } else {
+        format!(
+            "warning: {name} is from no registry, so each host needs the same image as {node}: `docker save {name} | ssh HOST docker load`"
+        )
+    }
+}
+
 /// `problem`: why the registry gave no digest.
 fn choose<'i>(
     wanted: &'i Wanted<'_>,
@@ -79,6 +102,10 @@ fn choose<'i>(
 ) -> (&'i PinnedImage, Option<String>) {
     let name = &wanted.image.name;
     if let Some(recorded) = wanted.recorded {
+        // As with Compose, a new build takes effect. That of another host may be an older one.
+        if recorded.origin.as_deref() == Some(node) && offered.id.is_some() && offered.id != recorded.id {
+            return (offered, None);
+        }
         let is_same = |one: &Option<String>, other: &Option<String>| one.is_some() && one == other;
         if is_same(&recorded.digest, &offered.digest)
             || is_same(&recorded.id, &offered.id)
@@ -102,16 +129,15 @@ fn choose<'i>(
             return (recorded, offered.is_pinned().then_some(note));
         }
     }
-    let note = match (&offered.digest, &offered.id) {
-        (Some(_), _) => None,
-        (None, Some(_)) => Some(format!(
-            "warning: {name} is from no registry, so each host needs the same image as {node}: `docker save {name} | ssh HOST docker load`"
-        )),
-        (None, None) => Some(format!(
+    let note = (!offered.is_pinned()).then(|| match wanted.image.pull {
+        Pull::Never => format!(
+            "warning: {node} doesn't have {name}, and it isn't pulled; build or load it, and apply again"
+        ),
+        Pull::Missing | Pull::Always => format!(
             "warning: the version of {name} isn't recorded until its first start: {}",
             problem.unwrap_or("this host doesn't have it")
-        )),
-    };
+        ),
+    });
     (offered, note)
 }
 
@@ -132,6 +158,8 @@ mod tests {
     fn a_recorded_image_changes_only_when_that_is_asked_for() {
         let (pulled, built) = (image(Some("d1"), Some("i1")), image(None, Some("i1")));
         let (newer, rebuilt, nothing) = (image(Some("d2"), None), image(None, Some("i2")), image(None, None));
+        let built_on = |node: &str| PinnedImage { origin: Some(node.to_owned()), ..built.clone() };
+        let (built_here, built_elsewhere) = (built_on("n1"), built_on("n2"));
         for (recorded, wants_newest, offered, problem, expected) in [
             (&pulled, false, &newer, None, &pulled),
             (&pulled, true, &newer, None, &newer),
@@ -139,6 +167,10 @@ mod tests {
             (&pulled, true, &rebuilt, Some("no route"), &pulled),
             (&built, false, &rebuilt, None, &built),
             (&built, true, &rebuilt, Some("not found"), &rebuilt),
+            (&built_here, false, &rebuilt, None, &rebuilt),
+            (&built_here, false, &nothing, None, &built_here),
+            (&built_elsewhere, false, &rebuilt, None, &built_elsewhere),
+            (&built_elsewhere, true, &rebuilt, None, &rebuilt),
             (&built, true, &nothing, Some("not found"), &built),
         ] {
             let wanted = Wanted { image: nothing.clone(), recorded: Some(recorded), wants_newest };
