@@ -1,17 +1,17 @@
 //! The standbys of a Compose project lack what it needs.
 
 use super::{
-    super::{HOSTS, Step, desk::Desk, project},
-    Need, spoil_standbys,
+    super::{super::HEALS, HOSTS, Step, claims, desk::Desk, project},
+    EXAMINED_WITHIN, Need, await_all_standbys, spoil_standbys,
 };
-use crate::lab::{LabError, command::tool};
+use crate::lab::{LabError, command::tool, engine::IMAGE, wait::wait_until};
 use std::fs;
 
 pub const ALL: &[(&str, Step)] = &[
     ("add a subnet and a device", add_needs),
     ("take the subnet on standbys", |desk| spoil_standbys(desk, set_subnet)),
     ("remove the device on standbys", |desk| spoil_standbys(desk, set_device)),
-    ("remove the image on standbys", |desk| spoil_standbys(desk, set_image)),
+    ("remove the image on standbys", remove_images),
 ];
 
 const SUBNET: &str = "172.31.7.0/24";
@@ -49,12 +49,27 @@ fn set_device(desk: &mut Desk<'_>, host: usize, need: Need) -> Result<(), LabErr
     }
 }
 
-fn set_image(desk: &mut Desk<'_>, host: usize, need: Need) -> Result<(), LabError> {
-    let engine = &desk.engines[host];
-    match need {
-        Need::Met => engine.import_image(),
-        Need::Unmet => {
-            engine.run(&["sh", "-c", "docker rmi --force $(docker images --quiet | sort -u)"]).map(drop)
-        }
+/// Each standby gets the recorded image from the running host again, and one of them takes over with it.
+fn remove_images(desk: &mut Desk<'_>) -> Result<(), LabError> {
+    await_all_standbys(desk)?;
+    let running = desk.service_host()?;
+    for host in (0..HOSTS).filter(|host| *host != running) {
+        desk.note(&format!("docker system prune --all  # on {}", desk.lab.hosts[host].name));
+        let engine = &desk.engines[host];
+        let remove = "docker ps --all --quiet --filter label=holdfast.kept.tag | xargs -r docker rm; \
+                      docker images --quiet | sort -u | xargs -r docker rmi --force";
+        wait_until("the images to be removed", EXAMINED_WITHIN, || {
+            engine.run(&["sh", "-c", remove]).map_err(|error| error.to_string())
+        })?;
+        let copy = wait_until("a new copy of the image", HEALS, || {
+            let copies = engine
+                .docker(&["images", "--quiet", "holdfast-kept/*"])
+                .map_err(|error| error.to_string())?;
+            copies.lines().next().map(str::to_owned).ok_or_else(|| "the engine has none".to_owned())
+        })?;
+        // Later steps run the project with Compose.
+        engine.docker(&["tag", &copy, IMAGE])?;
     }
+    await_all_standbys(desk)?;
+    claims::expect_failover(desk, running)
 }
