@@ -204,7 +204,7 @@ impl Supervision {
             self.step(Event::EngineReturned);
         }
         for event in results.into_iter().flatten().flatten() {
-            self.lacks_container |= matches!(event, Event::Removed(_));
+            let removed = if let Event::Removed(key) = &event { Some(key.clone()) } else { None };
             match &event {
                 Event::Exited { key, .. } | Event::Stopped(key) | Event::Removed(key) => {
                     drop(self.names.remove(key))
@@ -215,6 +215,8 @@ impl Supervision {
                 _ => {}
             }
             self.step(event);
+            self.lacks_container |=
+                removed.is_some_and(|key| self.supervisor.exited().all(|exited| *exited != key));
         }
         Ok(())
     }
