@@ -21,11 +21,9 @@ pub enum Cause {
     Unknown,
 }
 
-pub async fn cause(docker: &Docker, container: &str) -> Result<Cause, EngineError> {
-    let id = ask(docker.inspect_container(container, None)).await?.id;
+pub async fn cause(docker: &Docker, id: String) -> Result<Cause, EngineError> {
     let actions = ["start", "kill", "die"].map(str::to_owned).to_vec();
-    let filters =
-        HashMap::from([("container".to_owned(), Vec::from_iter(id)), ("event".to_owned(), actions)]);
+    let filters = HashMap::from([("container".to_owned(), vec![id]), ("event".to_owned(), actions)]);
     for wait in [Duration::ZERO, EVENT_WITHIN] {
         sleep(wait).await;
         let now = Timestamp::now();

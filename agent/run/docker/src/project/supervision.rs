@@ -1,6 +1,7 @@
 //! The loop of the client: tells the supervisor what the engine says, carries out its effects, and reports to the agent.
 
 use super::{
+    NUMBER_LABEL, SERVICE_LABEL,
     containers::{Containers, Started},
     exits::{self, Cause},
     output::{self, Lines, SharedOutput},
@@ -9,7 +10,8 @@ use super::{
 };
 use crate::{
     check::ask,
-    error::{Error, has_status, reason},
+    discard,
+    error::{Error, reason},
     follow::{ANSWER_WITHIN, EXIT_CODE_WITHIN},
     names::NameService,
     output::{Output, say, say_reason},
@@ -226,30 +228,35 @@ impl Supervision {
         let may_complete = !project.as_compose && project.services[&key.service].completes;
         match containers.observe(key, may_complete).await? {
             Event::Exited { key, code, out_of_memory, .. } if project.as_compose => {
-                match exits::cause(&containers.docker, &containers.name(&key)).await {
-                    Ok(Cause::Request) => Ok(Event::Stopped(key)),
-                    Ok(cause) => {
+                let Some(id) = self.find_id(&key).await? else { return Ok(Event::Removed(key)) };
+                match exits::cause(&containers.docker, id).await? {
+                    Cause::Request => Ok(Event::Stopped(key)),
+                    cause => {
                         Ok(Event::Exited { key, code, out_of_memory, by_itself: cause == Cause::Itself })
                     }
-                    Err(error) if has_status(&error, 404) => Ok(Event::Removed(key)),
-                    Err(error) => Err(error),
                 }
             }
             event => Ok(event),
         }
     }
 
+    async fn find_id(&self, key: &Key) -> Result<Option<String>, EngineError> {
+        let mut labels = self.containers().labels();
+        labels.extend([format!("{SERVICE_LABEL}={}", key.service), format!("{NUMBER_LABEL}={}", key.number)]);
+        let listed = ask(discard::containers(&self.containers().docker, &labels)).await?;
+        Ok(listed.into_iter().find_map(|container| container.id))
+    }
+
     /// Follows a container that an operator has started again.
     async fn resume(&mut self, key: Key) {
         let containers = self.containers();
-        let found = ask(containers.docker.inspect_container(&containers.name(&key), None)).await;
-        let Some(id) = found.ok().and_then(|found| found.id) else { return };
+        let Ok(Some(id)) = self.find_id(&key).await else { return };
         let uses_name_server = self.plan.services[&key.service].uses_name_server;
         let mut names = uses_name_server.then(|| NameService::of_project(&containers.settings)).flatten();
         if let Some(names) = &mut names {
             names.open_in_running(&id);
         }
-        self.launched(key, Started { launch: Launch::Started, names, is_missing: false });
+        self.launched(key, Started { launch: Launch::Started, id: Some(id), names, is_missing: false });
     }
 
     fn step(&mut self, event: Event) {
