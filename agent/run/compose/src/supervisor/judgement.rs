@@ -17,6 +17,8 @@ use std::{
 
 /// A crash loop is over once the container has run twice as long as before its last failure, or this long.
 const CRASH_LOOP_ENDS_WITHIN: Duration = Duration::from_secs(120);
+/// A new container that fails for this long has failed, even if the growing delays have left it some restarts.
+const UPDATE_FAILS_AFTER: Duration = Duration::from_secs(60);
 
 /// An update whose outcome is open.
 #[derive(Clone, Debug)]
@@ -162,7 +164,12 @@ impl Supervisor {
     pub fn outcome(&self, now: Instant, trial: &Trial) -> Outcome {
         let has_failed = |container: &Container| match container.phase {
             Phase::Exited(exit) => exit == Exit::ByItself,
-            Phase::Waiting { .. } => container.counted.len() > self.limits.restart_attempts as usize,
+            Phase::Waiting { .. } => {
+                container.counted.len() > self.limits.restart_attempts as usize
+                    || container
+                        .failing_since
+                        .is_some_and(|since| now - since >= UPDATE_FAILS_AFTER.min(self.patience()))
+            }
             Phase::Launching | Phase::Running(_) | Phase::Completed => false,
         };
         let failed = self.with_those_waiting(now, has_failed);

@@ -238,7 +238,7 @@ fn an_update_is_rolled_back_only_if_that_harms_no_working_service() {
     ] {
         let mut play = Play::serving(&site());
         let trial = play.update(&site(), changed, is_rotation);
-        play.crash_for(failing, 110);
+        play.crash_for(failing, 65);
         let why = compose::SERVICE_EXITED.with(&[&failing, &1]);
         let expected = if is_rolled_back { Outcome::Failed(why) } else { Outcome::Kept };
         assert_eq!(play.outcome(&trial), expected, "{changed:?}, {failing}");
