@@ -125,6 +125,7 @@ fn inventory(spec: &WorkloadSpec) -> Inventory {
         hosts: ["n1".to_owned()].into(),
         end: Some(VolumeEnd::Deleted),
         program: ProgramId::of(spec),
+        also: Vec::new(),
     };
     let content = ImageContent {
         generation: Some(GENERATION),

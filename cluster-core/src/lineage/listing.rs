@@ -111,7 +111,7 @@ impl Listing<'_> {
     /// `None` if no workload or record has this path any more.
     fn directory(&self, id: NodeId, node: &Node, found: &FoundDirectory) -> Option<Item> {
         let is_known = |record: &&Lineage| {
-            record.path == found.path
+            (record.path == found.path || record.also.contains(&found.path))
                 && node.inventory.as_ref().is_some_and(|all| all.knows(Some(record.system)))
         };
         let record = self.records.values().filter(is_known).max_by_key(|record| record.generation);
@@ -128,6 +128,8 @@ impl Listing<'_> {
         let state = match record {
             _ if found.problem.is_some() => ItemState::Unknown,
             Some(record) if found.kept_as.is_none() && is_home(record) => ItemState::Current,
+            // Packages need the host's own directory below the mount, and change it.
+            Some(record) if record.path != found.path => ItemState::Unknown,
             Some(_) if found.new_files > 0 => ItemState::Diverged,
             Some(record) if is_original(record) && self.has_newest_data(record) => ItemState::Outdated,
             Some(_) | None => ItemState::Unknown,

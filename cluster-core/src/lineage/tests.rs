@@ -176,6 +176,7 @@ impl World {
         self.expected = None;
         self.volume = Some(Lineage {
             program: None,
+            also: Vec::new(),
             system,
             service: SERVICES[self.service].to_owned(),
             path: PATH.to_owned(),

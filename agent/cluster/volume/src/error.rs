@@ -35,9 +35,18 @@ pub enum Error {
     #[error("{0} contains the images of volumes; choose another directory")]
     ContainsImages(PathBuf),
     #[error(
-        "another disk is mounted below the volume at {0}, so the directory can't be replaced; set data.copies again"
+        "another disk is mounted below the volume at {0}, so the directory can't be replaced; roll the change back"
     )]
     DiskBelow(PathBuf),
+    #[error("{path} leads to {target}, which can't be replicated; name another directory in data.also")]
+    LeadsToSystem { path: PathBuf, target: PathBuf },
+    #[error("{path} in data.also overlaps {other} on this host; keep only one of them")]
+    Overlaps { path: PathBuf, other: PathBuf },
+    #[error(
+        "{0} isn't in the volume, and the service last ran on another host; remove it from data.also until the service \
+         runs on the host with the right files"
+    )]
+    DirectoryElsewhere(PathBuf),
     #[error("process {pid} has {path} open for writing; stop it, so that the directory can be copied")]
     InUse { pid: u32, path: PathBuf },
     #[error("the file system of {path} needs {} more, but has only {} beyond its reserve; free some space", size(*needed), size(*free))]

@@ -18,8 +18,8 @@ const LONGEST_MS: u64 = 86_400_000;
 const DEFAULT_KEPT: u32 = 12;
 const MOST_KEPT: u32 = 10_000;
 
-const DATA_KEYS: [&str; 10] =
-    ["path", "backup", "may_lose", "copies", "size", "sync", "strict", "from", "port", "ignore"];
+const DATA_KEYS: [&str; 11] =
+    ["path", "also", "backup", "may_lose", "copies", "size", "sync", "strict", "from", "port", "ignore"];
 const BACKUP_KEYS: [&str; 6] = ["every", "keep", "to", "password", "before", "after"];
 
 pub(crate) fn hooks(workload: &Section<'_>, mistakes: &mut Mistakes) -> Hooks {

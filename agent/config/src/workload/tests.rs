@@ -409,6 +409,15 @@ fn the_keys_of_a_volume_are_read_and_survive_the_message() {
 }
 
 #[test]
+fn further_directories_need_level_5_and_a_restart() {
+    let spec = one(&with_data("copies = 3, also = ['/etc/nginx/', '/etc/letsencrypt']"));
+    assert_eq!(spec.further_directories(), ["/etc/nginx", "/etc/letsencrypt"]);
+    assert_eq!(spec.needed_level(), 5);
+    assert!(one(&with_data("copies = 3")).changes_process(&spec));
+    assert_eq!(from_wire(&to_wire(&spec)), Ok(spec));
+}
+
+#[test]
 fn ignored_paths_need_level_5_and_no_restart() {
     for keys in ["copies = 3", "backup.to = '/mnt/backup'"] {
         let plain = one(&with_data(keys));

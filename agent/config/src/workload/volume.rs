@@ -9,7 +9,7 @@ use crate::{
 use cluster_core::ledger::{Kind, MoveAfter, SyncMode, VolumeSpec, WorkloadSpec};
 
 /// The keys that need `copies`.
-const DEPENDENT_KEYS: [&str; 5] = ["size", "sync", "strict", "from", "port"];
+const DEPENDENT_KEYS: [&str; 6] = ["also", "size", "sync", "strict", "from", "port"];
 
 /// `path` is `None` after a mistake in it.
 pub(super) fn volume(data: &Section<'_>, path: Option<&str>, mistakes: &mut Mistakes) -> Option<VolumeSpec> {
@@ -27,7 +27,7 @@ pub(super) fn volume(data: &Section<'_>, path: Option<&str>, mistakes: &mut Mist
         mistakes.add(data.bad("may_lose", "a failover with copies loses no synced write; remove this key"));
     }
     let port = mistakes.or_default(data.number_in("port", 1..=65_535)).unwrap_or(0);
-    Some(VolumeSpec {
+    let volume = VolumeSpec {
         path: path.unwrap_or_default().to_owned(),
         copies: mistakes.or_default(data.number_in("copies", VolumeSpec::COPIES)).unwrap_or_default(),
         size_bytes: mistakes.or_default(size_bytes(data)),
@@ -36,8 +36,31 @@ pub(super) fn volume(data: &Section<'_>, path: Option<&str>, mistakes: &mut Mist
         from: mistakes.or_default(data.text("from")),
         port: u16::try_from(port).expect("within the range"),
         expected_bytes: 0,
-        also: Vec::new(),
-    })
+        also: mistakes.or_default(also(data)),
+    };
+    if let Some((path, other)) = volume.overlap().filter(|_| path.is_some()) {
+        mistakes.add(data.bad("also", format!("{path} overlaps {other}; keep only the outer directory")));
+    }
+    Some(volume)
+}
+
+fn also(data: &Section<'_>) -> Result<Vec<String>, FileError> {
+    let written = data.texts("also")?.unwrap_or_default();
+    if written.len() > VolumeSpec::ALSO_MAX {
+        return Err(data.bad("also", format!("it has more than {} directories", VolumeSpec::ALSO_MAX)));
+    }
+    let checked = |written: &String| {
+        let path = written.trim_end_matches('/');
+        if VolumeSpec::is_further_path(path) {
+            return Ok(path.to_owned());
+        }
+        let what = format!(
+            "{written:?} can't be replicated; write the absolute path of a directory that only the service \
+             uses, like \"/etc/nginx\""
+        );
+        Err(data.bad("also", what))
+    };
+    written.iter().map(checked).collect()
 }
 
 /// Checks the settings of the workload that don't go with `copies`.

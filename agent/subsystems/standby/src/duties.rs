@@ -74,13 +74,15 @@ impl Duties {
         *position = (*position + WORKLOADS_PER_ROUND) % all.len().max(1);
         // A service may also use the files or the volume of another workload.
         duties.managed = all.iter().flat_map(|workload| provided_paths(&workload.spec)).collect();
+        let further = all.iter().flat_map(|workload| workload.spec.further_directories());
+        duties.managed.further = further.map(PathBuf::from).collect();
         Some(duties)
     }
 }
 
 /// What Holdfast installs, mounts or restores before a start.
 pub fn provided_paths(spec: &WorkloadSpec) -> impl Iterator<Item = PathBuf> {
-    spec.files.keys().map(String::as_str).chain(spec.data_directory()).map(PathBuf::from)
+    spec.files.keys().map(String::as_str).chain(spec.data_directories()).map(PathBuf::from)
 }
 
 fn is_movable(workload: &Workload) -> bool {

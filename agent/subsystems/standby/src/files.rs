@@ -29,11 +29,15 @@ const VOLATILE: [&str; 5] = ["/run", "/var/run", "/proc", "/dev/shm", "/dev/fd"]
 
 /// The paths that Holdfast installs, mounts or restores. A standby doesn't have them yet, or has old ones.
 #[derive(Debug, Default)]
-pub struct Managed(BTreeSet<PathBuf>);
+pub struct Managed {
+    paths: BTreeSet<PathBuf>,
+    /// Those that are in `data.also`. The configuration there is the same on every host that runs the service.
+    pub further: BTreeSet<PathBuf>,
+}
 
 impl FromIterator<PathBuf> for Managed {
     fn from_iter<I: IntoIterator<Item = PathBuf>>(paths: I) -> Self {
-        Self(paths.into_iter().collect())
+        Self { paths: paths.into_iter().collect(), further: BTreeSet::new() }
     }
 }
 
@@ -42,7 +46,7 @@ impl Managed {
     pub fn contains(&self, path: &Path) -> bool {
         let is_volatile =
             VOLATILE.iter().any(|top| path.starts_with(top)) && !path.starts_with("/run/systemd/system");
-        is_volatile || path.ancestors().any(|above| self.0.contains(above))
+        is_volatile || path.ancestors().any(|above| self.paths.contains(above))
     }
 
     /// Whether the path leads to something managed, also through links whose targets don't exist yet.
@@ -66,7 +70,15 @@ impl Managed {
     pub fn is_missing(&self, path: &Path) -> bool {
         !self.covers(path)
             && fs::metadata(path).is_err_and(|error| is_absence(&error))
-            && !self.0.iter().any(|inner| inner.starts_with(path))
+            && !self.paths.iter().any(|inner| inner.starts_with(path))
+    }
+
+    /// The parts of these directories that are in `data.also`.
+    pub fn further_parts(&self, roots: &BTreeSet<PathBuf>) -> BTreeSet<PathBuf> {
+        let pairs = roots.iter().flat_map(|root| self.further.iter().map(move |further| (root, further)));
+        let overlapping =
+            pairs.filter(|(root, further)| root.starts_with(further) || further.starts_with(root));
+        overlapping.map(|(root, further)| root.max(further).clone()).collect()
     }
 }
 
@@ -144,7 +156,7 @@ struct Search<'a> {
 impl Search<'_> {
     /// Fails if files may have been left out. `is_reached`: the service's user may enter the directories above.
     fn visit(&mut self, path: &Path, depth: usize, is_reached: bool) -> io::Result<()> {
-        if is_leftover(path) || self.managed.0.contains(path) {
+        if is_leftover(path) || self.managed.paths.contains(path) {
             return Ok(());
         }
         self.entries += 1;

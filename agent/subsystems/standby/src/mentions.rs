@@ -61,6 +61,11 @@ impl Mentions {
         Self { existing, readable }
     }
 
+    /// For a standby that would get this configuration with a volume.
+    pub fn all_differences(&self, definition: &Definition, managed: &Managed, access: &Access) -> Vec<Text> {
+        self.differences(&self.existing.iter().collect(), definition, managed, access)
+    }
+
     /// For a standby, whose own configuration refers to `paths`.
     pub fn differences(
         &self,

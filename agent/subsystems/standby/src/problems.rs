@@ -30,7 +30,17 @@ impl Search<'_> {
         if self.spec.storage.has_servers() {
             return None;
         }
-        self.problem_of_files().or_else(|| self.taken_port()).or_else(|| self.unusable_address())
+        self.unusable_mount_point()
+            .or_else(|| self.problem_of_files())
+            .or_else(|| self.taken_port())
+            .or_else(|| self.unusable_address())
+    }
+
+    /// A directory that is missing is created before the mount.
+    fn unusable_mount_point(&self) -> Option<Text> {
+        let mut further = self.spec.further_directories().iter().map(Path::new);
+        let path = further.find(|path| path.symlink_metadata().is_ok() && !path.is_dir())?;
+        Some(standbys::NO_MOUNT_POINT.with(&[&path.display()]))
     }
 
     fn problem_of_files(&self) -> Option<Text> {

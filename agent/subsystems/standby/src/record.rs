@@ -23,6 +23,7 @@ use holdfast_peer::setups::{Description, Setups};
 use holdfast_probes::processes_of_service;
 use holdfast_secrets::Values;
 use std::{
+    collections::BTreeSet,
     path::Path,
     time::{Duration, Instant},
 };
@@ -55,6 +56,8 @@ struct Facts {
     image: Option<Image>,
     problem_of_engine: Option<Text>,
     checksums: Checksums,
+    /// Of the configuration that is in a volume. Only the running host has it.
+    checksums_in_volume: Checksums,
     sockets: Sockets,
     is_published: bool,
 }
@@ -163,8 +166,9 @@ impl Record {
         let packages = facts.installed.as_ref().map(|installed| installed.packages.clone());
         let mut own = Setup { packages, image: facts.image.clone(), ..Setup::default() };
         // Holdfast writes the configuration of a database.
+        let mut roots = BTreeSet::new();
         if !spec.storage.has_servers() && *role != Role::DistantStandby {
-            let mut roots = service.configuration();
+            roots = service.configuration();
             roots.extend(facts.installed.iter().flat_map(|installed| &installed.configuration).cloned());
             own.configuration = facts.checksums.list(&roots, managed, &access);
         }
@@ -184,6 +188,11 @@ impl Record {
             if !spec.driver.capabilities().uses_containers {
                 own.mentions =
                     Mentions::find(&facts.checksums.mentions(), &own.configuration, managed, &access);
+                let in_volume = &mut facts.checksums_in_volume;
+                in_volume.list(&managed.further_parts(&roots), &Managed::default(), &access);
+                let mut paths = in_volume.mentions();
+                paths.retain(|path| !managed.covers(path));
+                own.mentions_in_volume = Mentions::find(&paths, &own.configuration, managed, &access);
             }
             own.network = listeners.network().to_owned();
             self.outcome = Some(Outcome::Runs(Box::new(own)));
@@ -206,6 +215,8 @@ impl Record {
                 managed,
                 &access,
             ));
+            let in_volume = running.mentions_in_volume.all_differences(&service.definition, managed, &access);
+            comparison.differences.extend(in_volume);
             comparison
         });
         self.outcome = Some(Outcome::Checked {
@@ -282,6 +293,7 @@ mod tests {
         record: Option<Record>,
         observations: Observations,
         is_stopped: bool,
+        managed: Managed,
     }
 
     impl Host {
@@ -291,6 +303,7 @@ mod tests {
                 record: None,
                 observations: Observations::default(),
                 is_stopped: false,
+                managed: Managed::default(),
             };
             fs::write(&host.file, "first").unwrap();
             host.round(RUNS);
@@ -302,7 +315,7 @@ mod tests {
             let mut record =
                 Record::continuing(self.record.take(), Duty { spec, role, is_stopped: self.is_stopped });
             record.facts.service = Some(Service::of_workload(&record.duty.spec));
-            record.examine_host(&Managed::default(), &Listeners::default(), Path::new("/no/guards"));
+            record.examine_host(&self.managed, &Listeners::default(), Path::new("/no/guards"));
             record.report(&self.observations, &Setups::default());
             self.record = Some(record);
             let report = self.observations.report(&BTreeMap::new(), |_| true);
@@ -332,6 +345,24 @@ mod tests {
         assert_eq!(host.round(STANDBY), [Concern::StartProblem, Concern::Difference]);
         fs::write(&host.file, "first").unwrap();
         assert_eq!(host.round(ORPHANED), []);
+    }
+
+    #[test]
+    fn a_standby_is_judged_by_the_configuration_in_the_volume_and_not_by_its_own() {
+        let dir = tempfile::tempdir().unwrap();
+        let (configuration, key) = (dir.path().join("app"), dir.path().join("site.key"));
+        fs::create_dir(&configuration).unwrap();
+        fs::write(&key, "").unwrap();
+        let mut host = Host::new(&configuration);
+        host.managed = Managed::from_iter([configuration.clone()]);
+        host.managed.further.insert(configuration);
+        fs::write(&host.file, format!("key {}", key.display())).unwrap();
+        host.round(RUNS);
+
+        fs::write(&host.file, "as packaged").unwrap();
+        assert_eq!(host.round(STANDBY), []);
+        fs::remove_file(&key).unwrap();
+        assert_eq!(host.round(STANDBY), [Concern::Difference]);
     }
 
     #[test]

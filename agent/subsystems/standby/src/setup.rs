@@ -33,6 +33,8 @@ pub struct Setup {
     /// The workload's files and data, as far as its user may enter the directories above them.
     pub reached: BTreeSet<PathBuf>,
     pub mentions: Mentions,
+    /// Those of the configuration that is in a volume.
+    pub mentions_in_volume: Mentions,
     pub ports: BTreeSet<Port>,
     /// See `Listeners::network`.
     pub network: String,

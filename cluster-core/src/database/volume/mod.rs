@@ -2,9 +2,10 @@
 //!
 //! `origin` says which data a new volume begins with, `service` where and when the service runs, `orders` what the servers
 //! need to know beside their duty, `replacement` how a copy leaves its host, `damage` what follows from a damaged copy,
-//! `size` how large the volume is, and `troubles` what people are told.
+//! `directories` how `data.also` changes, `size` how large the volume is, and `troubles` what people are told.
 
 mod damage;
+mod directories;
 pub mod orders;
 pub mod origin;
 mod replacement;
@@ -101,6 +102,7 @@ impl<'l> Volume<'l> {
             hosts: self.copies.nodes().map(|node| ledger.node_name(node)).collect(),
             program: self.service().and_then(|service| ProgramId::of(&service.spec)),
             end: None,
+            also: self.spec.also.clone(),
         })
     }
 

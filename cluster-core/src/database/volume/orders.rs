@@ -44,6 +44,12 @@ pub struct VolumeOrders {
     /// The service doesn't wait for the copies on these nodes.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub reserves: BTreeSet<NodeId>,
+    /// The further directories that the volume should have.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub also: Vec<String>,
+    /// Those that it lacks may be copied from this host.
+    #[serde(default)]
+    pub has_newest_directories: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,6 +95,8 @@ impl Volume<'_> {
             verifies_slowly: integrity.is_routine,
             keeps_image: !integrity.damaged.is_empty() || integrity.undecided_blocks > 0,
             unit: service.and_then(|service| service.driver.unit()).map(str::to_owned),
+            also: self.spec.also.clone(),
+            has_newest_directories: self.has_newest_directories(me),
         }
     }
 

@@ -35,6 +35,7 @@ impl Volume<'_> {
         let needed = if wants_volume { MountState::Mounted } else { MountState::GivenBack };
         let is_ready = self.report_of_primary().is_some_and(|report| report.mount == needed)
             && self.copies.roles.switch.is_none()
+            && !self.changes_directories()
             && !self.awaits_importing_host()
             && self.wanted_switch().is_none();
         match self.copies.leading() {
@@ -68,7 +69,7 @@ impl Volume<'_> {
         if !uses_volume && node.is_some_and(|node| node.stops) {
             return Demand::Nothing;
         }
-        if uses_volume != service.spec.storage.has_volume() {
+        if uses_volume != service.spec.storage.has_volume() || self.changes_directories() {
             let is_copied = self.report_of(placement.node).is_some_and(|report| report.is_copied);
             return if is_copied
                 && !self.copies.is_in_maintenance()

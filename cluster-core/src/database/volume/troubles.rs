@@ -162,7 +162,8 @@ impl Volume<'_> {
             let mount = self.report_of_primary().map(|report| report.mount).unwrap_or_default();
             let template = if self.is_adopting() { volumes::ADOPTING } else { volumes::MOUNTING };
             return (mount == MountState::Unmounted)
-                .then(|| template.with(&[&name, &names(&[primary.node])]));
+                .then(|| template.with(&[&name, &names(&[primary.node])]))
+                .or_else(|| self.why_directories_are_awaited(primary.node));
         }
         if self.copies.is_down_for_maintenance() {
             return Some(self.copies.ledger.maintenance.describe_outage(name));
@@ -197,11 +198,15 @@ impl Volume<'_> {
             && !copies.nodes().any(|node| copies.is_getting_ready(node))
     }
 
-    /// Why an adoption or a give-back can't finish. The change is rolled back then, so that the service can run.
+    /// Why an adoption, a give-back or a change of `data.also` can't finish. The change is rolled back then, so that the
+    /// service can run.
     #[must_use]
     pub fn why_transfer_fails(&self) -> Option<Text> {
         let service = self.service()?;
         let primary = self.copies.primary().map(|primary| primary.node);
+        if let Some(node) = primary.filter(|_| self.changes_directories()) {
+            return self.why_server_lacks_directories(node).or_else(|| Some(self.trouble_of_copy(node)?.1));
+        }
         let node = match self.is_adopted() {
             true => primary.filter(|_| !service.spec.storage.has_volume())?,
             false => super::last_node_of(service).or(primary)?,

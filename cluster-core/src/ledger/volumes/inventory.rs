@@ -31,6 +31,9 @@ pub struct Lineage {
     pub end: Option<VolumeEnd>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub program: Option<ProgramId>,
+    /// The further directories. They are only listed: `path` decides which data a service starts with.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub also: Vec<String>,
 }
 
 /// A checksum of what a singleton runs. It identifies a renamed workload whose file doesn't name the data directory.

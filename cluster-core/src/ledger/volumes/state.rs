@@ -8,7 +8,7 @@ use crate::{
 };
 use core::ops::RangeInclusive;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The name of a volume server's port in `WorkloadSpec::ports`.
 pub const VOLUME_PORT: &str = "volume";
@@ -42,6 +42,8 @@ pub struct VolumeSpec {
 impl VolumeSpec {
     pub const COPIES: RangeInclusive<u32> = 2..=5;
     pub const SIZE_BYTES: RangeInclusive<u64> = 64 << 20..=2 << 40;
+    /// The most directories in `also`.
+    pub const ALSO_MAX: usize = 32;
     /// Sizes are rounded up to a multiple of this.
     pub const SIZE_STEP: u64 = 16 << 20;
     pub const SYNC_MS: RangeInclusive<u64> = 100..=60_000;
@@ -105,13 +107,32 @@ impl WorkloadSpec {
         let replicated = self.storage.volume().map(|volume| volume.path.as_str());
         replicated.or_else(|| Some(&self.storage.snapshots()?.path))
     }
+
+    /// `data.also`: the further directories in its volume.
+    #[must_use]
+    pub fn further_directories(&self) -> &[String] {
+        self.storage.volume().map_or(&[], |volume| &volume.also)
+    }
+
+    /// Whether both have a volume or both have none, and their further directories are the same in any order.
+    #[must_use]
+    pub fn has_same_mounts(&self, other: &Self) -> bool {
+        self.storage.has_volume() == other.storage.has_volume()
+            && BTreeSet::from_iter(self.further_directories())
+                == BTreeSet::from_iter(other.further_directories())
+    }
+
+    /// All directories that move with it.
+    pub fn data_directories(&self) -> impl Iterator<Item = &str> {
+        self.data_directory().into_iter().chain(self.further_directories().iter().map(String::as_str))
+    }
 }
 
 /// What a volume's server reports, beside its role.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct VolumeReport {
     pub mount: MountState,
-    /// The first pass of an adoption or a give-back is done, so the service may be stopped for the last one.
+    /// The first pass of an adoption, a give-back or a change of `also` is done, so the service may be stopped for the last one.
     pub is_copied: bool,
     /// The space that its image has allocated. Zero: it has no image.
     pub capacity_bytes: u64,
@@ -136,6 +157,9 @@ pub struct VolumeReport {
     /// `fsfreeze` or a snapshot tool blocks all writes to the mounted file system.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_frozen: bool,
+    /// The further directories that are mounted. `None` from a server of release 0.3, which knows none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub also: Option<Vec<String>>,
 }
 
 /// A restore or an import waits for free space in the volume.
@@ -164,6 +188,11 @@ impl VolumeReport {
             self.space_request = None;
             self.cannot_grow = false;
             self.capacity_limit_bytes = 0;
+        }
+        self.also.take_if(|_| !Feature::Groups.is_in(level));
+        if let Some(also) = &mut self.also {
+            also.retain(|path| VolumeSpec::is_further_path(path));
+            also.truncate(VolumeSpec::ALSO_MAX);
         }
         let findings = self.verification.as_mut().and_then(|verification| verification.findings.as_mut());
         for names in

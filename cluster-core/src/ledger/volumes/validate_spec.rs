@@ -2,9 +2,10 @@
 
 use super::state::{SyncMode, VolumeSpec, volume_name};
 use crate::{
-    database::volume::last_node_of,
+    database::volume::{Volume, last_node_of},
     ledger::{
-        Kind, Ledger, MoveAfter, WorkloadSpec,
+        Kind, Ledger, MoveAfter, RejectionReason, WorkloadSpec,
+        apply::reject,
         validate::{Checked, ensure},
     },
     limits::VALUE_BYTES,
@@ -16,6 +17,47 @@ const SYSTEM_DIRECTORIES: [&str; 17] = [
     "/bin", "/boot", "/dev", "/etc", "/lib", "/lib64", "/proc", "/run", "/sbin", "/sys", "/tmp", "/usr",
     "/usr/bin", "/usr/lib", "/var", "/var/lib", "/var/log",
 ];
+/// Many programs share these, so a mount must not cover them. Their subdirectories may be in `also`.
+const SHARED_DIRECTORIES: [&str; 10] = [
+    "/etc/default",
+    "/etc/ssl",
+    "/root",
+    "/usr/local",
+    "/usr/sbin",
+    "/usr/share",
+    "/var/cache",
+    "/var/lib/private",
+    "/var/spool",
+    "/var/tmp",
+];
+/// All that is in these describes one host, or is needed before a volume is mounted.
+const HOST_DIRECTORIES: [&str; 23] = [
+    "/boot",
+    "/dev",
+    "/proc",
+    "/run",
+    "/sys",
+    "/var/run",
+    "/etc/NetworkManager",
+    "/etc/alternatives",
+    "/etc/apt",
+    "/etc/holdfast",
+    "/etc/netplan",
+    "/etc/network",
+    "/etc/pam.d",
+    "/etc/security",
+    "/etc/ssh",
+    "/etc/systemd",
+    "/lib/systemd",
+    "/usr/lib/systemd",
+    "/var/lib/apt",
+    "/var/lib/dpkg",
+    "/var/lib/holdfast",
+    "/var/lib/rpm",
+    "/var/lib/systemd",
+];
+/// A further directory's path becomes the name of a file, in which each `/` and `%` takes three bytes.
+const FURTHER_NAME_BYTES: usize = 240;
 
 impl VolumeSpec {
     #[must_use]
@@ -26,6 +68,29 @@ impl VolumeSpec {
             && relative.split('/').all(|name| !["", ".", ".."].contains(&name))
             && !SYSTEM_DIRECTORIES.contains(&path)
     }
+
+    /// Whether `also` may have this path.
+    #[must_use]
+    pub fn is_further_path(path: &str) -> bool {
+        Self::is_path(path)
+            && path.len() + 2 * path.matches(['/', '%']).count() <= FURTHER_NAME_BYTES
+            && !SHARED_DIRECTORIES.contains(&path)
+            && !HOST_DIRECTORIES.iter().any(|of_host| is_within(path, of_host))
+    }
+
+    /// A directory of `also`, and an earlier one that is equal to it, above it or below it.
+    #[must_use]
+    pub fn overlap(&self) -> Option<(&str, &str)> {
+        self.also.iter().enumerate().find_map(|(position, path)| {
+            let mut earlier = self.also[..position].iter().chain([&self.path]);
+            let other = earlier.find(|other| is_within(path, other) || is_within(other, path))?;
+            Some((path.as_str(), other.as_str()))
+        })
+    }
+}
+
+fn is_within(path: &str, directory: &str) -> bool {
+    path.strip_prefix(directory).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 pub(in crate::ledger) fn check(spec: &WorkloadSpec) -> Checked {
@@ -41,6 +106,12 @@ pub(in crate::ledger) fn check(spec: &WorkloadSpec) -> Checked {
             "data.path",
             VolumeSpec::is_path(&volume.path)
                 && spec.storage.snapshots().into_iter().all(|data| data.path == volume.path),
+        ),
+        (
+            "data.also",
+            volume.also.len() <= VolumeSpec::ALSO_MAX
+                && volume.also.iter().all(|path| VolumeSpec::is_further_path(path))
+                && volume.overlap().is_none(),
         ),
         ("data.copies", VolumeSpec::COPIES.contains(&volume.copies)),
         ("data.size", volume.size_bytes.is_none_or(|bytes| VolumeSpec::SIZE_BYTES.contains(&bytes))),
@@ -70,6 +141,14 @@ impl Ledger {
         let known = self.workloads.get(name).map(|known| &known.spec);
         if let Some(path) = known.and_then(WorkloadSpec::data_directory) {
             ensure(path == volume.path, || volumes::PATH_IS_FIXED.with(&[name, &path]))?;
+        }
+        let present = known.map(WorkloadSpec::further_directories).unwrap_or_default();
+        if volume.also.iter().any(|path| !present.contains(path))
+            && let Some(volume) = Volume::of_service(self, name)
+            && let Some(why) =
+                volume.copies.nodes().find_map(|node| volume.why_server_lacks_directories(node))
+        {
+            return Err(reject(RejectionReason::Invalid, why));
         }
         let known_from = known.and_then(|known| known.storage.volume()?.from.as_ref());
         let Some(from) = volume.from.as_ref().filter(|from| Some(*from) != known_from) else { return Ok(()) };

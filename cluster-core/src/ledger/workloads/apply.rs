@@ -412,6 +412,7 @@ impl WorkloadSpec {
             + self.files.values().map(FileSpec::bytes).sum::<usize>()
             + self.addresses.len() * ADDRESS_BYTES
             + self.storage.volume().map_or(0, |volume| volume.path.len())
+            + self.further_directories().iter().map(|path| path.len() + AROUND_BYTES).sum::<usize>()
             + self.storage.servers().map_or(0, |database| database.bytes())
     }
 }

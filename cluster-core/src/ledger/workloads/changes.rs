@@ -73,6 +73,7 @@ impl WorkloadSpec {
         let changes_start = self.server() != new.server()
             || (capabilities.publishes_ports && *port_protocols != new.port_protocols)
             || self.data_directory() != new.data_directory()
+            || !self.has_same_mounts(new)
             || recovery.isolation_grace_ms != new.recovery.isolation_grace_ms;
         // A wrong check would stop all replicas at the same time.
         let needs_trial_of_checks = *kind == Kind::Replicas && *checks != new.checks;

@@ -319,10 +319,9 @@ impl Workload {
         // The data is saved before it goes to another directory.
         let path = |spec: &WorkloadSpec| spec.storage.snapshots().map(|data| data.path.clone());
         let keeps_path = !Feature::NewestData.is_in(entry.level) || path(old) == path(&self.spec);
-        // An earlier change may still wait for the adoption or the give-back of a volume.
+        // An earlier change may still wait for the adoption or the give-back of a volume, or of one of its directories.
         let mut placements = self.slots.values().filter_map(|slot| slot.placement.as_ref());
-        let keeps_volume = placements
-            .all(|placed| self.spec_of(placed).storage.has_volume() == self.spec.storage.has_volume());
+        let keeps_volume = placements.all(|placed| self.spec_of(placed).has_same_mounts(&self.spec));
         // The leader stops the instance only once the host has the new files and secrets, and it is the workload's turn.
         let is_prepared = |placed: &Placement| {
             let running = self.spec_of(placed);

@@ -73,6 +73,7 @@ fn next(
     };
     let mount =
         if matches!(state, ServerState::Leads { .. }) { MountState::Mounted } else { MountState::Unmounted };
-    let volume = known.volume.clone().map(|volume| VolumeReport { mount, ..volume });
+    let also = database.volume().map(|volume| volume.spec.also.clone());
+    let volume = known.volume.clone().map(|volume| VolumeReport { mount, also, ..volume });
     Some(ServerReport { state, data, volume, ..known })
 }

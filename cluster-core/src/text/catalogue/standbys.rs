@@ -26,4 +26,5 @@ templates! {
     7220 IMAGE_OLDER "the image is older than that of the running container, so a failover would downgrade it"
     7221 IMAGE_DIFFERS "the image differs from that of the running container, although it has the same tag"
     7222 REFERENCE_MISSING "the configuration refers to {0}, which this host lacks and the running host has"
+    7223 NO_MOUNT_POINT "{0} isn't a directory, so the volume can't be mounted there"
 }

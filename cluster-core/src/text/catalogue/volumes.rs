@@ -132,4 +132,8 @@ templates! {
     4382 NO_USABLE_COPY "the remaining copies of {0} are empty or were catching up, so none can be used. Bring a host \
         with a complete copy back. If all are lost for good, remove them, delete {0} and apply it again; `holdfast \
         workload start {0} --accept-loss` then says how to begin with a backup"
+    4383 SERVER_TOO_OLD "the volume server of {0} on {1} was started by an earlier release, which has no data.also; \
+        run `holdfast workload restart {0}.data` first"
+    4384 COPYING_DIRECTORIES "{0} is waiting for {1} to copy the directories that were added to data.also or \
+        removed from it"
 }

@@ -72,7 +72,22 @@ pub fn resolve(path: &Path) -> PathBuf {
 pub fn sources_at(path: &Path) -> Vec<PathBuf> {
     let table = read(MOUNTED);
     let here = table.lines().filter(|line| mount_points(line, 4).any(|point| point == path));
-    here.filter_map(|line| Some(line.split_once(" - ")?.1.split(' ').nth(1)?.into())).collect()
+    here.filter_map(source_in).collect()
+}
+
+/// The points at which `directory` of this source, or something in it, is mounted.
+#[must_use]
+pub fn points_of(source: &Path, directory: &Path) -> Vec<PathBuf> {
+    let table = read(MOUNTED);
+    let is_wanted = |line: &&str| {
+        source_in(line).is_some_and(|found| found == source)
+            && mount_points(line, 3).any(|inner| inner.starts_with(directory))
+    };
+    table.lines().filter(is_wanted).flat_map(|line| mount_points(line, 4)).collect()
+}
+
+fn source_in(line: &str) -> Option<PathBuf> {
+    Some(line.split_once(" - ")?.1.split(' ').nth(1)?.into())
 }
 
 /// A comment in another encoding must not hide the table.

@@ -76,7 +76,8 @@ impl SpaceRequests {
     }
 }
 
-fn free_bytes(path: &Path) -> io::Result<u64> {
+/// The space for new files, as far as the volume at this path also has the inodes.
+pub fn free_bytes(path: &Path) -> io::Result<u64> {
     let about = rustix::fs::statvfs(path)?;
     Ok(about.f_bavail.saturating_mul(about.f_frsize).min(about.f_favail.saturating_mul(BYTES_PER_INODE)))
 }

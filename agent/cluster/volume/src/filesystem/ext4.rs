@@ -131,10 +131,11 @@ pub fn files_with_blocks(device: &Path, blocks: &[u64]) -> Result<Vec<String>, E
         return Ok(Vec::new());
     }
     let paths = ask("ncheck", &inodes)?;
-    let relative =
-        paths.iter().filter_map(|path| Path::new(path).strip_prefix(Path::new("/").join(DATA)).ok());
-    let names = relative
-        .map(|path| if path.as_os_str().is_empty() { ".".to_owned() } else { path.display().to_string() });
+    let names = paths.iter().map(Path::new).filter_map(|path| {
+        let relative = path.strip_prefix(Path::new("/").join(DATA)).ok().map(Path::to_owned);
+        let path = relative.or_else(|| super::further::store::path_on_host(path))?;
+        Some(if path.as_os_str().is_empty() { ".".to_owned() } else { path.display().to_string() })
+    });
     Ok(names.take(VolumeReport::NAMES_MAX).collect())
 }
 

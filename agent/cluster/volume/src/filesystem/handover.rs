@@ -1,10 +1,11 @@
 //! Moves the service's files from a plain directory into the volume, and back. The first pass runs beside the service, and
 //! the last one while it is stopped. The source is never deleted.
 
-use super::{DATA, Worker, mount, original};
+use super::{DATA, Worker, further::Directories, mount, original};
 use crate::{
     error::{Context as _, Error, if_exists},
     host, say,
+    settings::RunDirectory,
 };
 use cluster_core::{
     database::volume::orders::Task,
@@ -24,9 +25,16 @@ use std::{
 
 const INITIAL_BYTES_MIN: u64 = 1 << 30;
 
-/// The capacity of a new volume for this directory.
-pub fn initial_bytes(directory: DirectorySummary, spec: &VolumeSpec) -> Result<u64, Error> {
-    let content = space_for(directory).max(directory.entries * BYTES_PER_INODE);
+/// The capacity of a new volume for the service's directories. `images` is where this host keeps its copies.
+pub fn initial_bytes(spec: &VolumeSpec, images: &Path) -> Result<u64, Error> {
+    let mut content = 0;
+    for path in spec.also.iter().chain([&spec.path]) {
+        let path = host::check_directory(Path::new(path))?;
+        if mounts::resolve(images).starts_with(&path) {
+            return Err(Error::ContainsImages(path));
+        }
+        content += space_in_volume(summarize(&path)?);
+    }
     let content = content.saturating_add(spec.expected_bytes);
     let automatic = content.saturating_mul(2).clamp(INITIAL_BYTES_MIN, *VolumeSpec::SIZE_BYTES.end());
     let bytes = spec.size_bytes.unwrap_or(automatic);
@@ -40,15 +48,27 @@ const fn space_for(directory: DirectorySummary) -> u64 {
     directory.bytes + directory.entries * crate::image::BLOCK_BYTES
 }
 
+pub(super) fn space_in_volume(directory: DirectorySummary) -> u64 {
+    space_for(directory).max(directory.entries * BYTES_PER_INODE)
+}
+
 impl Worker {
     /// Fills the new file system, and returns once the ledger has recorded that.
     pub(super) fn adopt(&self, root: &File, system: u64) -> Result<(), Error> {
         let data = self.run.root().join(DATA);
-        self.copy_into(&data, root)?;
+        let is_cancelled = || self.is_cancelled();
+        let wanted = self.state().orders.also.clone();
+        let further = self.new_directories(&wanted)?;
+        let copy = || {
+            self.copy_or_create(self.path(), &data, &is_cancelled)?;
+            self.copy_further(root, &further, &is_cancelled)
+        };
+        copy()?;
         self.state().progress.is_copied = true;
         self.wait_until(|orders| orders.service_is_stopped)?;
-        self.retry(|| check_no_writer(self.path()))?;
-        self.copy_into(&data, root)?;
+        self.retry(|| self.check_no_writers(&further))?;
+        copy()?;
+        self.finish_further(root, &further)?;
         self.state().progress.is_filled = true;
         self.wait_until(|orders| orders.system == Some(system) && orders.task != Task::Retire)?;
         self.state().progress.is_copied = false;
@@ -60,45 +80,43 @@ impl Worker {
         Ok(())
     }
 
-    fn copy_into(&self, data: &Path, root: &File) -> Result<(), Error> {
-        host::check_directory(self.path())?;
-        if self.path().try_exists().at("read", self.path())? {
-            mirror(self.path(), data, &|| self.is_cancelled())?;
-        } else {
-            let name = self.state().orders.user.clone();
-            let user = name.and_then(|name| User::find(&name));
-            let mode = if user.is_some() { 0o700 } else { 0o755 };
-            fs::create_dir_all(data)
-                .and_then(|()| fs::set_permissions(data, Permissions::from_mode(mode)))
-                .and_then(|()| user.map_or(Ok(()), |user| chown(data, Some(user.uid), Some(user.gid))))
-                .at("create", self.path())?;
+    pub(super) fn copy_or_create(
+        &self,
+        source: &Path,
+        target: &Path,
+        is_cancelled: &dyn Fn() -> bool,
+    ) -> Result<(), Error> {
+        host::check_directory(source)?;
+        if source.try_exists().at("read", source)? {
+            return Ok(mirror(source, target, is_cancelled)?);
         }
-        holdfast_common::kernel::sync_tree(root).to("sync the volume")
+        let name = self.state().orders.user.clone();
+        let user = name.and_then(|name| User::find(&name));
+        let mode = if user.is_some() { 0o700 } else { 0o755 };
+        fs::create_dir_all(target)
+            .and_then(|()| fs::set_permissions(target, Permissions::from_mode(mode)))
+            .and_then(|()| user.map_or(Ok(()), |user| chown(target, Some(user.uid), Some(user.gid))))
+            .at("create", source)
     }
 
-    /// Returns once the path is a plain directory. Until the last step, a failure leaves the volume mounted.
+    fn check_no_writers(&self, further: &Directories) -> Result<(), Error> {
+        further.values().map(PathBuf::as_path).chain([self.path()]).try_for_each(check_no_writer)
+    }
+
+    /// Returns once all paths are plain directories. Until the last step, a failure leaves the volume mounted.
     pub(super) fn give_back(&self, root: &File) -> Result<(), Error> {
-        if mounts::sources_at(self.path()).iter().any(|source| *source != self.run.disk()) {
-            return Err(Error::DiskBelow(self.path().to_owned()));
-        }
-        let source = host::path_of(root).join(DATA);
-        let staging = Staging::create(self.path())?;
-        host::check_space(&staging.path, space_for(summarize(&source)?))?;
-        let target = host::path_of(&staging.directory).join(DATA);
+        let further = self.state().progress.further.clone();
+        let mut returns = self.begin_returns(root, &further)?;
+        returns.push(Return::begin(&self.run, host::path_of(root).join(DATA), self.path())?);
         let is_cancelled = || self.is_cancelled() || self.state().orders.task != Task::GiveBack;
-        let copy = || {
-            mirror(&source, &target, &is_cancelled)?;
-            holdfast_common::kernel::sync_tree(&staging.directory).at("sync", &staging.path)
-        };
+        let copy = || returns.iter().try_for_each(|one| one.copy(&is_cancelled));
         copy()?;
         self.state().progress.is_copied = true;
         self.wait_until(|orders| orders.service_is_stopped || orders.task != Task::GiveBack)?;
-        check_no_writer(self.path())?;
+        self.check_no_writers(&further)?;
         self.withdraw_from_service()?;
         copy()?;
-        mount::detach_own(&self.run, self.path())?;
-        keep_if_filled(self.path())?;
-        host::rename_durably(&target, self.path())?;
+        returns.iter().try_for_each(|one| one.finish(&self.run))?;
         self.state().progress.mount = MountState::GivenBack;
         Ok(())
     }
@@ -112,6 +130,41 @@ impl Worker {
         state.users.close();
         state.progress.mount = MountState::Unmounted;
         Ok(())
+    }
+}
+
+/// A directory on its way from the volume to the host.
+pub(super) struct Return {
+    source: PathBuf,
+    /// Where the source is mounted.
+    point: PathBuf,
+    staging: Staging,
+}
+
+impl Return {
+    pub(super) fn begin(run: &RunDirectory, source: PathBuf, point: &Path) -> Result<Self, Error> {
+        if mounts::sources_at(point).iter().any(|source| *source != run.disk()) {
+            return Err(Error::DiskBelow(point.to_owned()));
+        }
+        let staging = Staging::create(point)?;
+        host::check_space(&staging.path, space_for(summarize(&source)?))?;
+        Ok(Self { source, point: point.to_owned(), staging })
+    }
+
+    fn target(&self) -> PathBuf {
+        host::path_of(&self.staging.directory).join(DATA)
+    }
+
+    pub(super) fn copy(&self, is_cancelled: &dyn Fn() -> bool) -> Result<(), Error> {
+        mirror(&self.source, &self.target(), is_cancelled)?;
+        holdfast_common::kernel::sync_tree(&self.staging.directory).at("sync", &self.staging.path)
+    }
+
+    /// Replaces the mount by the copy, and keeps the directory that was below the mount.
+    pub(super) fn finish(&self, run: &RunDirectory) -> Result<(), Error> {
+        mount::detach_at(run, &self.point)?;
+        keep_if_filled(&self.point)?;
+        host::rename_durably(&self.target(), &self.point)
     }
 }
 
@@ -149,7 +202,7 @@ fn keep_if_filled(path: &Path) -> Result<Option<PathBuf>, Error> {
 }
 
 /// A process that Holdfast doesn't run would continue to write to the old files.
-fn check_no_writer(directory: &Path) -> Result<(), Error> {
+pub(super) fn check_no_writer(directory: &Path) -> Result<(), Error> {
     for pid in original::processes().to("list the processes")? {
         for descriptor in fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten() {
             let Some(path) = fs::read_link(descriptor.path()).ok().filter(|path| path.starts_with(directory))

@@ -5,6 +5,7 @@
 
 mod dynamic_user;
 pub mod ext4;
+mod further;
 pub mod handover;
 mod loop_setup;
 pub mod mount;
@@ -64,6 +65,8 @@ pub struct Progress {
     /// As in `VolumeReport`.
     pub users_of_original: Vec<String>,
     pub space_request: Option<SpaceRequest>,
+    /// The further directories that are mounted.
+    pub further: further::Directories,
     /// A failure that the service can run with.
     pub problem: Option<String>,
 }
@@ -78,6 +81,8 @@ pub struct State {
     pub obstacle: Option<Error>,
     /// The result of a search through all files, until it is recorded.
     all_owners: Option<owners::Numbers>,
+    /// The free space for which new directories wait.
+    needed_bytes: Option<u64>,
 }
 
 pub struct Filesystem {
@@ -90,6 +95,7 @@ impl Filesystem {
     pub fn start(
         run: RunDirectory,
         path: PathBuf,
+        image: PathBuf,
         blocks: Arc<File>,
         start: Start,
         orders: VolumeOrders,
@@ -104,11 +110,13 @@ impl Filesystem {
             users: Users::default(),
             obstacle: None,
             all_owners: None,
+            needed_bytes: None,
         };
         let worker = Arc::new(Worker {
             run,
             named_path: path,
             real_path: OnceLock::new(),
+            image,
             state: Mutex::new(state),
             changed: Condvar::new(),
         });
@@ -122,6 +130,10 @@ impl Filesystem {
 
     pub fn order(&self, orders: &VolumeOrders, sync: SyncMode) {
         let mut state = self.state();
+        if state.orders.also != orders.also {
+            // The problem of the last change must not roll this one back.
+            state.progress.problem = None;
+        }
         if state.orders != *orders || state.sync != sync {
             state.orders = orders.clone();
             state.sync = sync;
@@ -152,6 +164,8 @@ struct Worker {
     run: RunDirectory,
     named_path: PathBuf,
     real_path: OnceLock<PathBuf>,
+    /// No mount may cover it.
+    image: PathBuf,
     /// Never held during a use of the file system.
     state: Mutex<State>,
     changed: Condvar,
@@ -207,6 +221,7 @@ impl Worker {
             .at("mount the volume at", path)?;
         fs::create_dir_all(path).at("create", path)?;
         mount::attach(&staging.join(DATA), path, "", libc::MS_BIND, "").at("mount the volume at", path)?;
+        self.mount_further()?;
         mount::detach(&staging).at("unmount", &staging)?;
         self.note_space_request();
         let mut state = self.state();
@@ -279,7 +294,7 @@ impl Worker {
             self.state().progress.is_frozen = is_frozen;
             self.note_usage(usage);
             self.note_space_request();
-            if Instant::now() >= retry_at {
+            if Instant::now() >= retry_at || self.state().progress.problem.is_none() {
                 let result = self.carry_out_orders(device, root, usage);
                 let mount = self.state().progress.mount;
                 match mount {
@@ -305,6 +320,10 @@ impl Worker {
         if flags.contains(StatVfsMountFlags::RDONLY) || !mount::is_at(root, self.path()) {
             return Err(Error::MountLost(self.path().to_owned()));
         }
+        let further = self.state().progress.further.clone();
+        if let Some(point) = further.into_values().find(|point| !mount::is_at(root, point)) {
+            return Err(Error::MountLost(point));
+        }
         let sync = self.state().sync;
         if flags.contains(StatVfsMountFlags::SYNCHRONOUS) != (sync == SyncMode::Always) {
             mount::change(self.path(), libc::MS_REMOUNT | ext4::mount_flags(sync))
@@ -324,7 +343,7 @@ impl Worker {
     fn note_space_request(&self) {
         let requests = SpaceRequests::of_device(&self.run.disk());
         let free_bytes = if self.state().orders.grows_on_request {
-            requests.receive()
+            requests.receive().max(self.state().needed_bytes)
         } else {
             requests.refuse();
             None
@@ -342,7 +361,15 @@ impl Worker {
             ext4::grow_online(device, root, orders.usable_bytes)?;
         }
         let all_owners = self.state().all_owners.take();
-        if orders.has_numeric_owners { Ok(()) } else { owners::remember(&host::path_of(root), all_owners) }
+        let remembered = if orders.has_numeric_owners {
+            Ok(())
+        } else {
+            owners::remember(&host::path_of(root), all_owners)
+        };
+        if orders.task == Task::Serve {
+            self.change_further(root, &orders, usage)?;
+        }
+        remembered
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -1,6 +1,6 @@
 //! The system calls for mounts and loop devices.
 
-use super::loop_setup;
+use super::{further::store, loop_setup};
 use crate::{
     blocks::fuse::TRANSFER_MAX,
     error::{Context as _, Error, checked, if_exists},
@@ -71,10 +71,18 @@ pub fn is_at(root: &File, path: &Path) -> bool {
 
 /// Removes the mounts of this copy, also those that a killed server has left.
 pub fn detach_own(run: &RunDirectory, path: &Path) -> Result<(), Error> {
-    for point in [path, &run.root()] {
-        while is_own(run, point) {
-            detach(point).at("unmount", point)?;
-        }
+    let further = mounts::points_of(&run.disk(), &Path::new("/").join(store::DIRECTORY));
+    further
+        .iter()
+        .map(PathBuf::as_path)
+        .chain([path, &run.root()])
+        .try_for_each(|point| detach_at(run, point))
+}
+
+/// Leaves other file systems at this point alone.
+pub fn detach_at(run: &RunDirectory, point: &Path) -> Result<(), Error> {
+    while is_own(run, point) {
+        detach(point).at("unmount", point)?;
     }
     Ok(())
 }

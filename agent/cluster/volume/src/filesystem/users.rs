@@ -35,10 +35,15 @@ impl Users {
         Ok(())
     }
 
-    /// No further service may start.
-    pub fn close(&mut self) {
+    /// No service may start until the next `admit`.
+    pub fn suspend(&mut self) {
         self.update();
         self.listener = None;
+    }
+
+    /// No further service may start.
+    pub fn close(&mut self) {
+        self.suspend();
         self.is_closed = true;
     }
 

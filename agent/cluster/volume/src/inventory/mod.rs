@@ -84,8 +84,9 @@ impl Surveyor {
         let saved = self.save(saved, &records);
 
         let searched = brief.searches.values().map(|search| &search.path);
-        let paths: BTreeSet<&String> =
-            records.lineages.values().map(|lineage| &lineage.path).chain(searched).collect();
+        let recorded =
+            records.lineages.values().flat_map(|lineage| lineage.also.iter().chain([&lineage.path]));
+        let paths: BTreeSet<&String> = recorded.chain(searched).collect();
         self.readings.retain(|path, _| paths.contains(path));
         for path in paths {
             inventory.directories.extend_from_slice(self.read(path, brief, &records));

@@ -37,6 +37,7 @@ impl Host {
             hosts: ["n1".to_owned()].into(),
             end: None,
             program: None,
+            also: Vec::new(),
         };
         let brief =
             Brief { lineages: [(SYSTEM, lineage)].into(), relevant: [SYSTEM].into(), ..Brief::default() };

@@ -80,6 +80,7 @@ impl LocalCopy {
         self.filesystem = Some(Filesystem::start(
             self.store.run.clone(),
             orders.spec.path.clone().into(),
+            self.store.path(),
             process.blocks.clone(),
             start,
             orders.volume.clone(),
@@ -136,6 +137,7 @@ impl LocalCopy {
                 capacity_bytes: own_image.map_or(0, |process| process.report.capacity_bytes),
                 usage: progress.usage,
                 is_frozen: progress.is_frozen,
+                also: Some(progress.further.into_keys().collect()),
                 directory: self.directory.map(|(found, _)| found).filter(|_| is_new),
                 verification: process
                     .and_then(|process| self.affected_files.complete(&process.report, self.store.run.disk())),
@@ -253,14 +255,7 @@ impl Platform for LocalCopy {
             return None;
         }
         let (spec, image) = (orders.spec.clone(), self.store.path());
-        let measure = move || {
-            let path: PathBuf = host::check_directory(Path::new(&spec.path))?;
-            if mounts::resolve(&image).starts_with(&path) {
-                return Err(Error::ContainsImages(path));
-            }
-            handover::initial_bytes(holdfast_mirror::summarize(&path)?, &spec)
-        };
-        let bytes = self.measurement.poll(measure)?;
+        let bytes = self.measurement.poll(move || handover::initial_bytes(&spec, &image))?;
         self.store.create_for_adoption(bytes).map_err(|error| self.mount_setback.note(error)).ok()
     }
 

@@ -1,8 +1,14 @@
 //! Keeps other workloads out of the directories of a database or a volume.
 
 use crate::errors::invalid;
-use cluster_core::ledger::{Ledger, WorkloadSpec};
-use std::{collections::BTreeSet, path::PathBuf};
+use cluster_core::{
+    database::volume::Volume,
+    ledger::{Ledger, WorkloadSpec},
+};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 use tonic::Status;
 
 /// Only new paths are checked, so that workloads of earlier releases can still be changed.
@@ -11,9 +17,9 @@ pub fn check(ledger: &Ledger, specs: &[WorkloadSpec]) -> Result<(), Status> {
         let known = ledger
             .workloads
             .get(&spec.name)
-            .filter(|known| is_replicated(&known.spec) == is_replicated(spec))
-            .and_then(|known| path_of(&known.spec));
-        path_of(spec).is_some() && path_of(spec) != known
+            .filter(|known| is_replicated(&known.spec) == is_replicated(spec));
+        directories(spec)
+            .any(|path| known.is_none_or(|known| directories(&known.spec).all(|old| old != path)))
     };
     let changed: Vec<&WorkloadSpec> = specs.iter().filter(has_new_path).collect();
     if changed.is_empty() {
@@ -28,14 +34,18 @@ pub fn check(ledger: &Ledger, specs: &[WorkloadSpec]) -> Result<(), Status> {
     let databases: Vec<&WorkloadSpec> = all.iter().copied().filter(|spec| is_replicated(spec)).collect();
     for spec in changed {
         let others = if is_replicated(spec) { &all } else { &databases };
-        if let Some(other) = others.iter().find(|other| other.name != spec.name && collide(spec, other)) {
-            let text = format!(
-                "workload {}: its `path` overlaps {}, which has the data of workload {}; choose another directory",
-                spec.name,
-                path_of(other).unwrap_or_default(),
-                other.name
-            );
-            return Err(invalid("INVALID_SPEC", text));
+        for other in others.iter().filter(|other| other.name != spec.name && may_meet(spec, other)) {
+            check_apart(spec, &other.name, directories(other))?;
+        }
+        // A directory that was removed from `also` stays in its volume until it is given back.
+        for volume in Volume::all(ledger).filter(|volume| volume.service_name != spec.name) {
+            if volume.service().is_some_and(|other| may_meet(spec, &other.spec)) {
+                check_apart(
+                    spec,
+                    volume.service_name,
+                    volume.mounted_directories().iter().map(PathBuf::from),
+                )?;
+            }
         }
     }
     Ok(())
@@ -45,27 +55,38 @@ fn is_replicated(spec: &WorkloadSpec) -> bool {
     spec.storage.is_replicated()
 }
 
-fn path_of(spec: &WorkloadSpec) -> Option<&str> {
-    let of_database = spec.storage.servers().map(|database| database.path.as_str());
-    of_database.or(spec.data_directory())
+fn check_apart(spec: &WorkloadSpec, other: &str, taken: impl Iterator<Item = PathBuf>) -> Result<(), Status> {
+    for taken in taken {
+        if let Some(own) = directories(spec).find(|own| own.starts_with(&taken) || taken.starts_with(own)) {
+            let is_further = spec.further_directories().iter().any(|path| Path::new(path) == own);
+            let text = format!(
+                "workload {}: its `{}` overlaps {}, which has the data of workload {other}; choose another directory",
+                spec.name,
+                if is_further { "also" } else { "path" },
+                taken.display()
+            );
+            return Err(invalid("INVALID_SPEC", text));
+        }
+    }
+    Ok(())
 }
 
 fn directories(spec: &WorkloadSpec) -> impl Iterator<Item = PathBuf> {
-    let beside = spec.storage.servers().map(|database| PathBuf::from(format!("{}.holdfast", database.path)));
-    path_of(spec).map(PathBuf::from).into_iter().chain(beside)
+    let of_database = spec.storage.servers().map(|database| &database.path).into_iter();
+    let of_database = of_database.flat_map(|path| [path.into(), format!("{path}.holdfast").into()]);
+    of_database.chain(spec.data_directories().map(PathBuf::from))
 }
 
 /// Workloads that each have their own hosts may use the same path. A server also checks whose data it finds.
-fn collide(one: &WorkloadSpec, other: &WorkloadSpec) -> bool {
+fn may_meet(one: &WorkloadSpec, other: &WorkloadSpec) -> bool {
     let conditions = [&one.placement.require, &other.placement.require];
-    let may_meet = conditions[0] == conditions[1] || conditions.iter().any(|condition| condition.is_empty());
-    may_meet && directories(one).any(|a| directories(other).any(|b| a.starts_with(&b) || b.starts_with(&a)))
+    conditions[0] == conditions[1] || conditions.iter().any(|condition| condition.is_empty())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cluster_core::ledger::{DatabaseSpec, Kind, Storage};
+    use cluster_core::ledger::{DatabaseSpec, Kind, Storage, VolumeSpec};
 
     fn database(name: &str, path: &str, hosts: &str) -> WorkloadSpec {
         let mut spec = WorkloadSpec::new(name, Kind::Replicas, &[]);
@@ -89,5 +110,23 @@ mod tests {
         }
         assert!(is_accepted("/srv/pg/db2", ""));
         assert!(is_accepted("/srv/pg/db", "zone == 'b'"));
+    }
+
+    #[test]
+    fn two_volumes_share_no_further_directory() {
+        let service = |name: &str, also: &str| {
+            let volume =
+                VolumeSpec { also: vec![also.to_owned()], ..VolumeSpec::new(&format!("/srv/{name}"), 3) };
+            WorkloadSpec {
+                storage: Storage::of_volume(volume),
+                ..WorkloadSpec::new(name, Kind::Singleton, &[])
+            }
+        };
+        let is_accepted =
+            |also| check(&Ledger::new(), &[service("a", "/etc/php"), service("b", also)]).is_ok();
+        for also in ["/etc/php", "/etc/php/8.2", "/srv/a/logs"] {
+            assert!(!is_accepted(also), "{also}");
+        }
+        assert!(is_accepted("/etc/nginx"));
     }
 }

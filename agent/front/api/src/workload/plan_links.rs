@@ -45,7 +45,18 @@ pub async fn add_warnings(api: &Api, call: &Call, specs: &[WorkloadSpec], change
         for (warning, nodes) in nodes_by_warning {
             change.notes.push(format!("warning: on {}: {warning}", nodes.join(", ")));
         }
+        change.notes.extend(spec.and_then(warning_about_snapshots));
     }
+}
+
+fn warning_about_snapshots(spec: &WorkloadSpec) -> Option<String> {
+    let further = spec.further_directories();
+    (spec.storage.has_snapshots() && !further.is_empty()).then(|| {
+        format!(
+            "warning: snapshots have only data.path, so data.also isn't backed up: {}",
+            further.join(", ")
+        )
+    })
 }
 
 fn keys_of_warnings(spec: &WorkloadSpec) -> Vec<&'static str> {

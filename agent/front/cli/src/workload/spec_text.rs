@@ -270,6 +270,9 @@ fn limits(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
         let to =
             data.backup.as_ref().map(|backup| format!(", every {} to {}", span(backup.every_ms), backup.to));
         lines.push(("Data", format!("{}{}", or_dash(&data.path), to.unwrap_or_default())));
+        if !data.also.is_empty() {
+            lines.push(("Also", or_dash(&data.also.join(", "))));
+        }
         lines.extend(data.copies.map(|_| ("Copies", super::volume::describe_spec(data))));
         if !data.ignore.is_empty() {
             lines.push(("Ignored", or_dash(&data.ignore.join(", "))));

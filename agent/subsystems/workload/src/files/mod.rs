@@ -115,10 +115,13 @@ impl Installation {
         let wanted: Vec<WantedFile> =
             self.spec.files.iter().map(|(path, file)| self.wanted(path, file)).collect::<Result<_, _>>()?;
         let (store, name) = (self.store.clone(), self.spec.name.clone());
-        let volume = self.spec.storage.volume().map(|volume| volume.path.clone()).zip(self.provision.volume);
+        let volume = self.provision.volume.filter(|_| self.spec.storage.has_volume());
+        let directories: Vec<String> = self.spec.data_directories().map(str::to_owned).collect();
         blocking(move || {
-            if let Some((directory, state)) = volume {
-                store.release_moved_files(&name, &wanted, Path::new(&directory), state.generation)?;
+            if let Some(state) = volume {
+                for directory in &directories {
+                    store.release_moved_files(&name, &wanted, Path::new(directory), state.generation)?;
+                }
             }
             Transaction::stage(store, &name, &wanted)
         })
@@ -184,7 +187,8 @@ impl Installation {
 }
 
 fn is_in_volume(spec: &WorkloadSpec, path: &str) -> bool {
-    spec.storage.volume().is_some_and(|volume| Path::new(path).starts_with(&volume.path))
+    spec.storage.has_volume()
+        && spec.data_directories().any(|directory| Path::new(path).starts_with(directory))
 }
 
 /// The file of the workload that defines its unit.

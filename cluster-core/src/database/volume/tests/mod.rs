@@ -2,6 +2,7 @@
 
 mod cluster_stop;
 mod damage;
+mod directories;
 mod first_start;
 mod groups;
 mod level_4;

@@ -29,6 +29,9 @@ pub struct Host {
     pub capacity_limit_bytes: u64,
     pub space_request: Option<SpaceRequest>,
     pub verification: Option<Verification>,
+    pub is_of_earlier_release: bool,
+    /// The further directories that it has mounted.
+    also: Vec<String>,
     /// The volumes that it has seen.
     records: BTreeMap<u64, Lineage>,
     /// Its directory when it saw the newest one first.
@@ -117,6 +120,8 @@ impl Host {
             self.capacity_bytes = self.capacity_bytes.max(orders.allocate_bytes).max(GIB);
         }
         report.capacity_bytes = self.capacity_bytes;
+        report.also = (!self.is_of_earlier_release && volume.copies.ledger.has(Feature::Groups))
+            .then(|| self.also.clone());
         report.directory = orders.system.is_none().then_some(self.directory);
         Some(ServerReport {
             state,
@@ -153,6 +158,7 @@ impl Host {
             report.mount = MountState::GivenBack;
         } else if self.stuck != Some(Stuck::Mounting) {
             report.mount = MountState::Mounted;
+            self.change_directories(orders, report);
         }
         let follows =
             |report: &ServerReport| report.state == ServerState::Follows { generation, streams: true };
@@ -166,6 +172,16 @@ impl Host {
             ..Leading::default()
         };
         ServerState::Leads { generation, leading }
+    }
+
+    fn change_directories(&mut self, orders: &VolumeOrders, report: &mut VolumeReport) {
+        if self.also == orders.also || self.stuck == Some(Stuck::FirstPass) {
+            return;
+        }
+        report.is_copied = true;
+        if orders.service_is_stopped && self.stuck != Some(Stuck::LastPass) {
+            self.also.clone_from(&orders.also);
+        }
     }
 }
 

@@ -7,7 +7,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use super::DATA;
+use super::{DATA, further::store};
 use crate::{
     error::{Context as _, Error},
     say,
@@ -25,6 +25,8 @@ use table::Changes;
 
 /// Between two searches through all files, only this many entries of the top directory are looked at.
 const SEARCHED_MAX: usize = 64;
+/// The directories in the root that have the service's files.
+const TREES: [&str; 2] = [DATA, store::DIRECTORY];
 
 /// The owners of some files.
 #[derive(Default)]
@@ -35,8 +37,12 @@ pub struct Numbers {
 
 impl Numbers {
     pub fn of_all_files(root: &Path, is_cancelled: &dyn Fn() -> bool) -> Result<Self, Error> {
+        Self::of(root, &TREES, is_cancelled)
+    }
+
+    fn of(root: &Path, trees: &[&str], is_cancelled: &dyn Fn() -> bool) -> Result<Self, Error> {
         let mut numbers = Self::default();
-        visit(root, &mut |entry| {
+        visit(root, trees, &mut |entry| {
             numbers.users.insert(entry.metadata.uid());
             numbers.groups.insert(entry.metadata.gid());
             if is_cancelled() { Err(Error::Cancelled) } else { Ok(()) }
@@ -53,11 +59,21 @@ struct Accounts {
 
 /// Records the owners of the directory and of its first entries, and those in `all`.
 pub fn remember(root: &Path, all: Option<Numbers>) -> Result<(), Error> {
+    let is_complete = all.is_some();
+    record_owners(root, all.unwrap_or_default(), is_complete)
+}
+
+/// Records the owners of all files in the further directories.
+pub fn remember_further(root: &Path) -> Result<(), Error> {
+    record_owners(root, Numbers::of(root, &[store::DIRECTORY], &|| false)?, false)
+}
+
+/// `is_complete`: no file has an owner that `all` lacks.
+fn record_owners(root: &Path, all: Numbers, is_complete: bool) -> Result<(), Error> {
     let data = root.join(DATA);
     let entries = fs::read_dir(&data).to("list the volume")?.take(SEARCHED_MAX);
     let entries = entries.filter_map(|entry| entry.ok()?.metadata().ok());
     let top: Vec<fs::Metadata> = fs::metadata(&data).into_iter().chain(entries).collect();
-    let (is_complete, all) = (all.is_some(), all.unwrap_or_default());
     let users: Vec<u32> = top.iter().map(fs::Metadata::uid).chain(all.users).collect();
     let groups: Vec<u32> = top.iter().map(fs::Metadata::gid).chain(all.groups).collect();
     let known = Record::read(root)?;
@@ -103,7 +119,7 @@ fn carry_out(root: &Path, record: &mut Record, users: &Changes, groups: &Changes
     }
     let (new_uids, new_gids) = (record.users.begin(users), record.groups.begin(groups));
     record.write(root)?;
-    visit(root, &mut |entry| {
+    visit(root, &TREES, &mut |entry| {
         let (uid, gid) = (new_uids.get(&entry.metadata.uid()), new_gids.get(&entry.metadata.gid()));
         change_owner(entry, uid.copied(), gid.copied()).at("change the owner of", &entry.shown)
     })?;
@@ -112,10 +128,18 @@ fn carry_out(root: &Path, record: &mut Record, users: &Changes, groups: &Changes
     record.write(root)
 }
 
-fn visit(root: &Path, visitor: &mut impl FnMut(&Entry) -> Result<(), Error>) -> Result<(), Error> {
-    let top = Entry::existing(&root.join(DATA))?;
-    visitor(&top)?;
-    top.visit(visitor)
+fn visit(
+    root: &Path,
+    trees: &[&str],
+    visitor: &mut impl FnMut(&Entry) -> Result<(), Error>,
+) -> Result<(), Error> {
+    for tree in trees {
+        if let Some(top) = Entry::open(&root.join(tree))? {
+            visitor(&top)?;
+            top.visit(visitor)?;
+        }
+    }
+    Ok(())
 }
 
 fn change_owner(entry: &Entry, uid: Option<u32>, gid: Option<u32>) -> io::Result<()> {
