@@ -249,6 +249,13 @@ static CASES: &[Case] = &[
         lane: &HEAVY,
         run: tutorial::follow,
     },
+    Case {
+        name: "slow::an_existing_server_is_protected_as_the_guide_says",
+        needs: "root and debootstrap",
+        missing: package::missing,
+        lane: &HEAVY,
+        run: tutorial::protect_an_existing_server,
+    },
 ];
 
 fn main() -> ExitCode {

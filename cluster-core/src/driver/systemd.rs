@@ -1,15 +1,29 @@
-//! A unit that is installed on the hosts.
+//! A unit that is installed on the hosts: a service, or a timer whose service may run only on the instance's host.
 
 use super::{Capabilities, Driver, Interface};
 use crate::{
-    ledger::{Rejection, WorkloadSpec, ensure, is_text},
-    text::{Text, catalogue::checks},
+    ledger::{Kind, Rejection, WorkloadSpec, ensure, is_text},
+    text::{
+        Text,
+        catalogue::{checks, starts},
+    },
 };
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnitSpec {
     pub unit: String,
+}
+
+#[must_use]
+pub fn is_timer(unit: &str) -> bool {
+    unit.ends_with(".timer")
+}
+
+/// The service that has the processes of this unit. That of a timer has the timer's name.
+#[must_use]
+pub fn service_of(unit: &str) -> String {
+    unit.strip_suffix(".timer").map_or_else(|| unit.to_owned(), |name| format!("{name}.service"))
 }
 
 impl Driver {
@@ -34,15 +48,19 @@ impl Interface for UnitSpec {
     }
 
     fn validate(&self, spec: &WorkloadSpec) -> Result<(), Rejection> {
-        let is_plain =
-            is_text(&self.unit) && !self.unit.contains(['/', ' ']) && self.unit.ends_with(".service");
+        let is_plain = is_text(&self.unit)
+            && !self.unit.contains(['/', ' '])
+            && service_of(&self.unit).ends_with(".service");
         ensure(is_plain, || {
             format!("workload {}: its systemd unit must be a name that ends with .service", spec.name)
+        })?;
+        ensure(!is_timer(&self.unit) || spec.kind == Kind::Singleton, || {
+            starts::TIMER_NEEDS_SINGLETON.with(&[&spec.name])
         })
     }
 
     fn level(&self) -> u16 {
-        2
+        if is_timer(&self.unit) { 5 } else { 2 }
     }
 
     fn needs(&self, _spec: &WorkloadSpec) -> Vec<String> {

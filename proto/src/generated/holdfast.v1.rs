@@ -10160,6 +10160,14 @@ pub struct ExamineNodeRequest {
     /// Only updates `Workload.outdated`. The answer has the findings that no restart of an instance would fix.
     #[prost(bool, tag = "2")]
     pub only_outdated: bool,
+    /// Only looks for these packages of dpkg or rpm, at most 256.
+    #[prost(message, optional, tag = "3")]
+    pub only_packages: ::core::option::Option<PackageSearch>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PackageSearch {
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExamineNodeResponse {
@@ -10171,6 +10179,9 @@ pub struct ExamineNodeResponse {
     /// Failed ones first, then warnings.
     #[prost(message, repeated, tag = "3")]
     pub probes: ::prost::alloc::vec::Vec<NodeProbe>,
+    /// Those of `only_packages` that aren't installed. Unset if the agent is too old to look for them.
+    #[prost(message, optional, tag = "4")]
+    pub missing_packages: ::core::option::Option<PackageSearch>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeProbe {

@@ -10,7 +10,10 @@ use crate::{
     mistakes::Mistakes,
     wording::not_absolute,
 };
-use cluster_core::ledger::{BindMount, DockerSpec, Driver, ExecSpec, Pull, Secret, SecretRef};
+use cluster_core::{
+    driver::systemd::service_of,
+    ledger::{BindMount, DockerSpec, Driver, ExecSpec, Pull, Secret, SecretRef},
+};
 use holdfast_common::nearest::distance;
 use std::{collections::BTreeMap, path::Path};
 
@@ -91,6 +94,16 @@ pub(crate) fn driver(workload: &Section<'_>, origin: &Path, mistakes: &mut Mista
     read.unwrap_or((Driver::Exec, ExecSpec::default()))
 }
 
+/// Appends `.service` to a name without a type.
+#[must_use]
+pub fn full_unit_name(unit: &str) -> String {
+    // The dots in `php8.2-fpm` and `snap.lxd.daemon` don't begin a type. A misspelt `.service` does.
+    let is_type =
+        |end: &str| OTHER_UNIT_TYPES.contains(&end) || distance(&end.to_ascii_lowercase(), "service") <= 1;
+    let has_type = unit.rsplit_once('.').is_some_and(|(_, end)| end.is_empty() || is_type(end));
+    if has_type { unit.to_owned() } else { format!("{unit}.service") }
+}
+
 fn unit(section: &Section<'_>) -> Result<String, FileError> {
     let unit = section.text("unit")?.unwrap_or_default();
     if section.may_be_misspelled("unit", &["unit"]) {
@@ -99,13 +112,13 @@ fn unit(section: &Section<'_>) -> Result<String, FileError> {
     if unit.is_empty() {
         return Err(section.wrong("has no unit; add unit = \"NAME.service\""));
     }
-    // The dots in `php8.2-fpm` and `snap.lxd.daemon` don't begin a type. A misspelt `.service` does.
-    let is_type =
-        |end: &str| OTHER_UNIT_TYPES.contains(&end) || distance(&end.to_ascii_lowercase(), "service") <= 1;
-    let has_type = unit.rsplit_once('.').is_some_and(|(_, end)| end.is_empty() || is_type(end));
-    let unit = if has_type { unit } else { format!("{unit}.service") };
-    if !unit.ends_with(".service") || unit.contains(['/', ' ']) || unit.contains(char::is_control) {
-        return Err(section.bad("unit", "only a service can be run; write its name, like \"nginx.service\""));
+    let unit = full_unit_name(&unit);
+    if !service_of(&unit).ends_with(".service")
+        || unit.contains(['/', ' '])
+        || unit.contains(char::is_control)
+    {
+        let what = "only a service or a timer can be run; write its name, like \"nginx.service\"";
+        return Err(section.bad("unit", what));
     }
     // systemd would have to ask the agent before it starts what the agent needs.
     let is_of_systemd = unit.starts_with("systemd-")

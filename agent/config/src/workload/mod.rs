@@ -18,6 +18,8 @@ mod recovery;
 pub(super) mod scheduling;
 mod volume;
 
+pub use driver::full_unit_name;
+
 use super::{
     document::{Document, FileError, Section},
     duration::milliseconds,

@@ -21,7 +21,7 @@ pub struct DoctorArgs {
 pub async fn run(session: &Session, args: DoctorArgs) -> Result<u8, CliError> {
     let asked = async {
         let request =
-            ExamineNodeRequest { node: args.node.clone().unwrap_or_default(), only_outdated: false };
+            ExamineNodeRequest { node: args.node.clone().unwrap_or_default(), ..Default::default() };
         session.connect().await?.examine_node(request).await.map_err(CliError::from)
     };
     let (answer, silent) = match asked.await {
@@ -81,7 +81,7 @@ fn examine_host() -> ExamineNodeResponse {
         }
     };
     let summary = "The agent of this host doesn't answer. This is what can be seen without it:".to_owned();
-    ExamineNodeResponse { node, summary, probes }
+    ExamineNodeResponse { node, summary, probes, missing_packages: None }
 }
 
 /// Runs `holdfast agent --check`. `None` if that can't be run.
@@ -177,6 +177,7 @@ mod tests {
     #[test]
     fn findings_have_their_advice_below() {
         let answer = ExamineNodeResponse {
+            missing_packages: None,
             node: "n1".into(),
             summary: "n1 has a problem.".into(),
             probes: vec![

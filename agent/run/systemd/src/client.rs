@@ -14,12 +14,16 @@ use crate::{
     report,
     settings::Settings,
     stop::{self, Stop, UnitStop},
+    timer,
     triggers::{self, Selection},
     unit_name,
 };
-use cluster_core::text::{
-    Text, ToText,
-    catalogue::{checks, maintenance, starts},
+use cluster_core::{
+    driver::systemd::{is_timer, service_of},
+    text::{
+        Text, ToText,
+        catalogue::{checks, maintenance, starts},
+    },
 };
 use futures::FutureExt as _;
 use holdfast_common::clock;
@@ -57,9 +61,12 @@ pub fn run() -> ExitCode {
 
 async fn run_unit(settings: &Settings) -> Result<u8, SystemdError> {
     let unit = &settings.unit;
-    unit_name::check(unit)?;
+    unit_name::check(&service_of(unit))?;
     let mut terminate = signal(SignalKind::terminate())
         .map_err(|e| SystemdError::Unit(format!("can't receive SIGTERM: {e}; start {unit} again").into()))?;
+    if is_timer(unit) {
+        return timer::run(settings, &mut terminate).await;
+    }
     permission::withdraw(unit)?;
     stop::remove_overrides(unit);
     let mut follower = Follower::connect(unit, settings.bus.as_deref()).await?;
@@ -183,7 +190,7 @@ async fn await_start(
     Ok(follower.state().await)
 }
 
-async fn stop_unit(
+pub(crate) async fn stop_unit(
     settings: &Settings,
     granted: &Granted,
     follower: &mut Follower,
@@ -207,7 +214,7 @@ async fn stop_unit(
 }
 
 /// What the agent is told about the unit.
-struct UnitStatus {
+pub(crate) struct UnitStatus {
     writer: StatusWriter,
     files: Option<ClientFiles>,
     of_unit: UnitStop,
@@ -216,7 +223,7 @@ struct UnitStatus {
 }
 
 impl UnitStatus {
-    fn new(settings: &Settings, of_unit: &UnitStop) -> Self {
+    pub(crate) fn new(settings: &Settings, of_unit: &UnitStop) -> Self {
         let mut status = Self {
             writer: StatusWriter::new(settings.files.clone()),
             files: settings.files.clone(),
@@ -228,7 +235,7 @@ impl UnitStatus {
     }
 
     /// A unit that is stopping isn't ready either, because a restart may hang in its stop.
-    fn update(&mut self, unit: &str, state: &State) {
+    pub(crate) fn update(&mut self, unit: &str, state: &State) {
         if state.is_active() {
             self.write(Readiness::Ready, checks::UNIT_ACTIVE.with(&[&unit]));
         } else {
@@ -273,18 +280,22 @@ pub async fn runs_unpermitted(unit: &str) -> Result<bool, SystemdError> {
 }
 
 /// Stops `unit` if it runs without a lease, for example because its package started it. Returns whether it did. For
-/// nodes on which the workload isn't placed. Call `take_over` first, so that nothing starts the unit again.
+/// nodes on which the workload isn't placed. Call `take_over` first, so that nothing starts the unit again. Of a timer,
+/// only the service is stopped.
 ///
 /// # Errors
 /// The unit hasn't ended after `patience`. systemd goes on stopping it, within the unit's own limits.
 pub async fn stop_unpermitted(unit: &str, patience: Duration) -> Result<bool, SystemdError> {
-    unit_name::check(unit)?;
-    let mut follower = Follower::connect(unit, None).await?;
-    if follower.try_state().await?.has_ended() || permission::is_granted(unit) {
+    let service = service_of(unit);
+    unit_name::check(&service)?;
+    let mut follower = Follower::connect(&service, None).await?;
+    if follower.try_state().await?.has_ended() || permission::is_granted(&service) {
         return Ok(false);
     }
-    // The unit must stop in any case. The caller learns of an error from `suspend_triggers`.
-    let _retried = triggers::suspend(follower.manager().await?, unit).await;
+    if !is_timer(unit) {
+        // The unit must stop in any case. The caller learns of an error from `suspend_triggers`.
+        let _retried = triggers::suspend(follower.manager().await?, unit).await;
+    }
     let stopped = tokio::time::timeout(patience, follower.stop(|| true))
         .await
         .map_err(|_| SystemdError::Unit(starts::UNIT_STILL_STOPPING.with(&[&unit])));

@@ -23,6 +23,10 @@ type Condition = (String, bool, bool, String, i32);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Definition {
+    /// The main name of the service, also if it was named by an alias.
+    pub name: String,
+    /// The units that systemd starts before it.
+    pub after: Vec<String>,
     pub unit_file: PathBuf,
     pub drop_ins: Vec<PathBuf>,
     /// systemd hasn't read the present files yet.
@@ -37,6 +41,8 @@ pub struct Definition {
     pub mounted_paths: Vec<PathBuf>,
     /// The directories that systemd creates for the service.
     pub created_paths: Vec<PathBuf>,
+    /// Those of `ReadWritePaths=`.
+    pub writable_paths: Vec<PathBuf>,
     pub working_directory: Option<PathBuf>,
     /// The programs of `ExecStart=`, and their arguments.
     pub programs: Vec<String>,
@@ -53,7 +59,8 @@ pub struct Definition {
 
 /// The names under which the file and the drop-ins of a unit are stored: that of its template, and its own.
 pub(crate) fn file_names(unit: &str) -> Vec<String> {
-    let template = unit.split_once('@').map(|(name, _)| format!("{name}@.service"));
+    let kind = unit.rsplit('.').next().unwrap_or_default();
+    let template = unit.split_once('@').map(|(name, _)| format!("{name}@.{kind}"));
     template.into_iter().chain([unit.to_owned()]).collect()
 }
 
@@ -69,15 +76,19 @@ pub fn unit_paths(unit: &str) -> Vec<PathBuf> {
     paths
 }
 
+/// For a timer, that of its service.
+///
 /// # Errors
 /// `SystemdError::Unit` if the unit, or a service or device that it requires, is missing or masked.
 pub async fn definition(unit: &str) -> Result<Definition, SystemdError> {
     let manager = Manager::connect(None).await?;
-    let object = manager.find(unit).await?;
+    let object = manager.find_service(unit).await?;
     let mut general = manager.unit_properties(&object).await?;
     let requirements = Requirements::of(&manager, &object).await?;
     let mut service = manager.service_properties(&object).await?;
     let mut definition = Definition {
+        name: general.get("Id")?,
+        after: general.get("After")?,
         unit_file: general.get::<String>("FragmentPath")?.into(),
         drop_ins: general.get::<Vec<String>>("DropInPaths")?.into_iter().map(PathBuf::from).collect(),
         is_outdated: general.get("NeedDaemonReload")?,
@@ -173,15 +184,17 @@ impl Definition {
 
     /// What systemd needs to set up the sandbox. A privileged preparation runs outside it, and may create these paths.
     fn read_sandbox(&mut self, service: &mut Properties) -> Result<(), SystemdError> {
+        let writable: Vec<String> = service.get("ReadWritePaths")?;
+        self.writable_paths =
+            writable.iter().map(|path| path.trim_start_matches(['-', '+']).into()).collect();
         if self.is_prepared {
             return Ok(());
         }
         // Older versions of systemd have no credentials.
         let credentials: Vec<(String, String)> = service.get("LoadCredential").unwrap_or_default();
         let mut paths: Vec<String> = credentials.into_iter().map(|(_, path)| path).collect();
-        for setting in ["ReadWritePaths", "ReadOnlyPaths"] {
-            paths.extend(service.get::<Vec<String>>(setting)?);
-        }
+        paths.extend(writable);
+        paths.extend(service.get::<Vec<String>>("ReadOnlyPaths")?);
         for setting in ["BindPaths", "BindReadOnlyPaths"] {
             let binds: Vec<Bind> = service.get(setting)?;
             paths.extend(

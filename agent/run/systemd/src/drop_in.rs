@@ -5,7 +5,7 @@ use crate::{
     manager::{Manager, SystemdError},
     permission, refusal,
     sandbox::View,
-    shutdown, stop,
+    shutdown, stop, timer,
     triggers::{self, Selection},
     unit_name,
 };
@@ -48,6 +48,7 @@ pub async fn release(unit: &str) -> Result<(), SystemdError> {
     unit_name::check(unit)?;
     permission::withdraw(unit)?;
     stop::remove_overrides(unit);
+    timer::stop_if_started(unit).await?;
     let path = path(unit);
     let existed = path.exists();
     if existed {

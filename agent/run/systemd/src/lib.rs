@@ -3,7 +3,7 @@
 //! The guard's child is a client process, `holdfast systemd-client`. It has systemd start the unit, and lives as long
 //! as the unit does. systemd itself starts the unit only while the lease holds: a drop-in makes it ask `holdfast
 //! unit-may-start`. The unit's processes aren't children of the guard, so the guard kills their control group
-//! (`cgroup`) when the lease ends.
+//! (`cgroup`) when the lease ends. For a timer, all this applies to the service that it starts (`timer`).
 
 mod client;
 mod control_group;
@@ -26,6 +26,7 @@ mod settings;
 mod shutdown;
 mod slices;
 mod stop;
+mod timer;
 mod triggers;
 mod unit_name;
 
@@ -34,7 +35,7 @@ pub use control_group::cgroup;
 pub use definition::{Definition, definition, unit_paths};
 pub use disable::{Disabled, disable, disabled, enable_again};
 pub use drop_in::{release, take_over, taken_over};
-pub use manager::{SystemdError, available};
+pub use manager::{SystemdError, active_units, available};
 pub use permission::{Permission, is_start_permitted, may_start};
 pub use refusal::Bypass;
 pub use reload::{first_read_at_start, reload};

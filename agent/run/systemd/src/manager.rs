@@ -4,7 +4,10 @@ use crate::{
     refusal::{Bypass, StartCommand, SuccessStatus},
     unit_name::{self, UnitNameError},
 };
-use cluster_core::text::{Text, ToText, catalogue::starts};
+use cluster_core::{
+    driver::systemd::{is_timer, service_of},
+    text::{Text, ToText, catalogue::starts},
+};
 use holdfast_common::StorageError;
 use rustix::process::Signal;
 use serde::Serialize;
@@ -133,6 +136,24 @@ impl Manager {
     /// The object of a unit that can run. The error says why it can't.
     pub(crate) async fn find(&self, unit: &str) -> Result<OwnedObjectPath, SystemdError> {
         unit_name::check(unit)?;
+        self.find_any(unit).await
+    }
+
+    /// As `find`, but a timer leads to its service.
+    pub(crate) async fn find_service(&self, unit: &str) -> Result<OwnedObjectPath, SystemdError> {
+        let service = service_of(unit);
+        if is_timer(unit) {
+            unit_name::check(&service)?;
+            let timer = self.find_any(unit).await?;
+            let started: Vec<String> = self.unit_property(&timer, "Triggers").await?;
+            if !started.contains(&service) {
+                return Err(SystemdError::Unit(starts::TIMER_STARTS_OTHER.with(&[&unit, &service])));
+            }
+        }
+        self.find(&service).await
+    }
+
+    async fn find_any(&self, unit: &str) -> Result<OwnedObjectPath, SystemdError> {
         let path = self.load(unit).await?;
         let state: String = self.unit_property(&path, "LoadState").await?;
         refusal(unit, &state).map_or(Ok(path), |reason| Err(SystemdError::Unit(reason)))
@@ -373,8 +394,13 @@ pub async fn available(unit: Option<&str>) -> Result<(), SystemdError> {
     match unit {
         // Every service has the same properties, even one that doesn't exist.
         None => manager.check_conditions(&manager.load("systemd-journald.service").await?).await,
-        Some(unit) => manager.check_conditions(&manager.find(unit).await?).await,
+        Some(unit) => manager.check_conditions(&manager.find_service(unit).await?).await,
     }
+}
+
+/// The names of this host's active units that match a pattern of the shell.
+pub async fn active_units(pattern: &str) -> Result<Vec<String>, SystemdError> {
+    Manager::connect(None).await?.active_units(pattern).await
 }
 
 /// Why a unit in this `LoadState` can't run.

@@ -3,6 +3,8 @@
 //! In each round, a host finds out what each service consists of (`service`), and describes how that is set up here
 //! (`setup`). The running host publishes its description. A standby fetches it, and reports start problems (`problems`,
 //! `containers`) and differences as observations. `cluster_core::recovery::reservations` draws the conclusions.
+//!
+//! `survey` uses the same means to examine services that have no workload yet.
 
 mod access;
 mod containers;
@@ -15,7 +17,10 @@ mod problems;
 mod record;
 mod service;
 mod setup;
+pub mod survey;
 mod versions;
+
+pub use packages::missing_packages;
 
 use cluster_core::ids::NodeId;
 use containers::Engine;

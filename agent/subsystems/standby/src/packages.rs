@@ -45,6 +45,8 @@ pub struct Installed {
     pub packages: BTreeMap<String, Package>,
     /// Their files and directories in /etc.
     pub configuration: BTreeSet<PathBuf>,
+    /// Their entries of /var/lib.
+    pub state: BTreeSet<PathBuf>,
 }
 
 enum Answer {
@@ -60,8 +62,7 @@ pub struct Packages {
 
 impl Packages {
     pub fn forget_if_changed(&mut self) {
-        let database =
-            DATABASES.iter().find_map(|(manager, path)| Some((*manager, Stamp::at(Path::new(path))?)));
+        let database = database();
         if database != self.database || self.answers.len() > ANSWERS_MAX {
             self.database = database;
             self.answers.clear();
@@ -80,10 +81,44 @@ impl Packages {
         self.answers.insert(files, installed.clone().map_or(Answer::FailedAt(Instant::now()), Answer::Known));
         installed
     }
+
+    /// The packages that have this directory. `None` if the package manager doesn't answer.
+    pub async fn of_directory(&self, directory: &Path) -> Option<Installed> {
+        let Some((manager, _)) = self.database else { return Some(Installed::default()) };
+        timeout(ANSWERED_WITHIN, ask_about(manager, [directory.display().to_string()].into())).await.ok()?
+    }
+}
+
+fn database() -> Option<(Manager, Stamp)> {
+    DATABASES.iter().find_map(|(manager, path)| Some((*manager, Stamp::at(Path::new(path))?)))
+}
+
+/// Those of these packages that aren't installed. `None` if the package manager doesn't answer.
+pub async fn missing_packages(names: &[String]) -> Option<Vec<String>> {
+    // Any other text could be an option or a pattern.
+    let is_name = |name: &&String| {
+        name.starts_with(|letter: char| letter.is_ascii_alphanumeric())
+            && name.chars().all(|letter| letter.is_ascii_alphanumeric() || "+-._".contains(letter))
+    };
+    let (program, options): (&str, &[&str]) = match database() {
+        Some((Manager::Dpkg, _)) => {
+            ("dpkg-query", &["--show", "--showformat=${Package}\\t${db:Status-Status}\\n"])
+        }
+        Some((Manager::Rpm, _)) => ("rpm", &["--query", "--queryformat", "%{NAME}\\tinstalled\\n"]),
+        None => return Some(names.to_vec()),
+    };
+    let subjects = names.iter().filter(is_name).cloned().collect();
+    let answer = timeout(ANSWERED_WITHIN, query(program, options, subjects)).await.ok()??;
+    let installed: BTreeSet<&str> =
+        answer.lines().filter_map(|line| line.strip_suffix("\tinstalled")).collect();
+    Some(names.iter().filter(|name| !installed.contains(name.as_str())).cloned().collect())
 }
 
 async fn ask(manager: Manager, files: Vec<Vec<PathBuf>>) -> Option<Installed> {
-    let paths = holdfast_probes::thread::run(move || spellings(&files)).await.ok()?;
+    ask_about(manager, holdfast_probes::thread::run(move || spellings(&files)).await.ok()?).await
+}
+
+async fn ask_about(manager: Manager, paths: BTreeSet<String>) -> Option<Installed> {
     let listing = match manager {
         Manager::Dpkg => {
             let owners = owners(&query("dpkg-query", &["--search"], paths).await?);
@@ -145,6 +180,9 @@ fn parse(manager: Manager, listing: &str) -> Installed {
             installed
                 .configuration
                 .extend(configuration_around(Path::new(line)).filter(|root| !is_foreign(root, listing)));
+            if Path::new(line).parent() == Some(Path::new("/var/lib")) {
+                installed.state.insert(line.into());
+            }
         } else if let Some((name, version)) = line.split_once('\t') {
             installed.packages.insert(name.to_owned(), Package { manager, version: version.to_owned() });
         }

@@ -114,6 +114,12 @@ impl Service {
         Some(Self { definition, refusal, search_path: directories(DEFAULT_PATH), unit })
     }
 
+    /// For one examination, after which nobody asks whether the unit has changed.
+    pub fn of_definition(unit: &str, definition: Definition) -> Self {
+        let unit = Some(UnitFiles { name: unit.to_owned(), stamps: Vec::new(), asked_at: Instant::now() });
+        Self { definition, refusal: None, search_path: directories(DEFAULT_PATH), unit }
+    }
+
     /// Whether systemd would still give the same answer.
     pub fn is_current(&self) -> bool {
         let is_unchanged = |unit: &UnitFiles| {
@@ -189,7 +195,7 @@ impl Service {
             // The workload may name the unit by an alias.
             let own_name = self.definition.unit_file.file_name().and_then(|name| name.to_str());
             roots.extend(own_name.into_iter().flat_map(unit_paths));
-            names.extend(unit.name.trim_end_matches(".service").split('@').next());
+            names.extend(unit.name.trim_end_matches(".service").trim_end_matches(".timer").split('@').next());
         }
         roots.extend(names.iter().filter_map(|name| configuration_around(&Path::new("/etc").join(name))));
         let programs = self.definition.programs.iter().map(PathBuf::from);

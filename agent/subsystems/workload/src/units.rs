@@ -3,6 +3,7 @@
 
 use cluster_core::{
     database::volume::Volume,
+    driver::systemd::{is_timer, service_of},
     ids::NodeId,
     ledger::{Kind, Ledger, Storage, Workload, WorkloadSpec},
 };
@@ -102,17 +103,19 @@ pub struct Unit {
 /// The unit can't run here.
 pub async fn take_over(unit: &str, place: Place, adopted_by: Instant) -> Result<Unit, SystemdError> {
     holdfast_systemd::available(Some(unit)).await?;
-    holdfast_systemd::take_over(unit).await?;
+    let service = service_of(unit);
+    holdfast_systemd::take_over(&service).await?;
     let wait_until = if place == Place::Adopted { adopted_by } else { Instant::now() };
-    let runs = runs_without_lease(unit, wait_until).await?;
+    let runs = runs_without_lease(&service, wait_until).await?;
     if runs && place != Place::Undecided && holdfast_systemd::stop_unpermitted(unit, STOP_WITHIN).await? {
         tracing::warn!(unit, "stopped a unit that ran without a lease");
     }
     let runs = runs && place == Place::Undecided;
-    if !runs {
+    // A timer that a workload names stays active on all hosts.
+    if !runs && !is_timer(unit) {
         suspend_triggers(unit).await;
     }
-    Ok(Unit { control_group: holdfast_systemd::cgroup(unit).await?, runs })
+    Ok(Unit { control_group: holdfast_systemd::cgroup(&service).await?, runs })
 }
 
 /// The units that were permitted to start on this host at the last check.
@@ -184,17 +187,21 @@ pub async fn disable_all() -> Vec<String> {
 
 /// Undoes `disable_all` for the units of `disabled` that are named again, because this host has joined again.
 pub async fn enable_again(disabled: &mut Vec<String>, named: &BTreeMap<String, Place>) {
-    for unit in disabled.extract_if(.., |unit| named.contains_key(unit)) {
+    for unit in disabled.extract_if(.., |unit| is_named(unit, named)) {
         if let Err(error) = holdfast_systemd::enable_again(&unit).await {
             tracing::warn!(unit, %error, "can't enable this unit, as it was before this host left its cluster");
         }
     }
 }
 
+fn is_named(service: &str, named: &BTreeMap<String, Place>) -> bool {
+    named.keys().any(|unit| service_of(unit) == service)
+}
+
 /// Gives back the units that aren't in `named`.
 pub async fn release_others(named: &BTreeMap<String, Place>) {
     let taken_over: BTreeSet<String> = holdfast_systemd::taken_over().into_iter().collect();
-    for unit in taken_over.into_iter().filter(|unit| !named.contains_key(unit)) {
+    for unit in taken_over.into_iter().filter(|unit| !is_named(unit, named)) {
         match holdfast_systemd::release(&unit).await {
             Ok(()) => tracing::info!(unit, "systemd decides about this unit again"),
             Err(error) => tracing::warn!(unit, %error, "can't give a unit back to systemd"),

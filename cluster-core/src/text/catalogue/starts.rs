@@ -174,4 +174,6 @@ templates! {
         unit: update to systemd 243 or later, or run the program with exec.command"
     3551 RELABEL_NEEDS_UPGRADE "the options z and Z of docker.volumes need Holdfast 0.3.0 or later on all nodes: \
         finish the upgrade first"
+    3552 TIMER_NEEDS_SINGLETON "workload {0}: a timer runs on one host, so its workload must be a singleton"
+    3553 TIMER_STARTS_OTHER "{0} doesn't start {1}; give the timer and its service the same name"
 }

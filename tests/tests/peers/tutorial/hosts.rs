@@ -1,4 +1,4 @@
-//! Three machines on one switch, with the packages that the tutorial installs.
+//! Three machines on one switch, with the packages that a guide installs.
 
 use crate::{
     machine::{Kind, Machine},
@@ -7,10 +7,6 @@ use crate::{
 use holdfast_tests::lab;
 use libtest_mimic::Failed;
 use std::process::Command;
-
-/// The machines reach no mirror, so Redis is installed beforehand. Its own unit isn't used.
-const PREPARE: &str =
-    "rm -r /var/lib/apt/lists/*; systemctl mask redis-server; dpkg --install /opt/debian/*.deb";
 
 pub struct Hosts {
     pub machines: Vec<Machine>,
@@ -28,31 +24,33 @@ fn shell(script: &str, arguments: &[&str]) -> Result<(), Failed> {
 }
 
 impl Hosts {
-    pub fn start() -> Result<Self, Failed> {
+    /// The machines reach no mirror, so they get `packages` in /opt/debian. Each then runs the script `prepare`.
+    pub fn start(packages: &str, prepare: &str) -> Result<Self, Failed> {
         let machines =
             (1..=3).map(|number| Machine::prepare(Kind::Host(number))).collect::<Result<_, _>>()?;
         let mut hosts = Self { machines, switch: format!("holdfast-tutorial-{}", std::process::id()) };
-        hosts.provide_packages()?;
+        hosts.provide_packages(packages)?;
         shell("ip netns add $1; ip -n $1 link add switch up type bridge", &[&hosts.switch])?;
         for host in 0..hosts.machines.len() {
             hosts.power_on(host)?;
-            let done = hosts.machines[host].run(&["sh", "-ec", PREPARE]);
+            let done =
+                hosts.machines[host].run(&["sh", "-ec", &format!("rm -r /var/lib/apt/lists/*\n{prepare}")]);
             if !done.status.success() {
-                return Err(format!("can't install Redis: {done:?}").into());
+                return Err(format!("can't prepare a host: {done:?}").into());
             }
         }
         Ok(hosts)
     }
 
-    fn provide_packages(&self) -> Result<(), Failed> {
+    fn provide_packages(&self, names: &str) -> Result<(), Failed> {
         let first = &self.machines[0];
         package::build(&lab::binary()?, env!("CARGO_PKG_VERSION"), &first.opt())?;
         let packages = first.opt().display().to_string();
         shell(
             r#"mkdir -p "$1/debian/partial"
                apt-get install --download-only --yes --no-install-recommends -o Dir::Cache::archives="$1/debian" \
-                 -o Dir::Cache::pkgcache= -o Dir::State::status="$2/var/lib/dpkg/status" redis-server"#,
-            &[&packages, &first.root.to_string_lossy()],
+                 -o Dir::Cache::pkgcache= -o Dir::State::status="$2/var/lib/dpkg/status" $3"#,
+            &[&packages, &first.root.to_string_lossy(), names],
         )?;
         let copy =
             |other: &Machine| shell(r#"cp -al "$1/." "$2""#, &[&packages, &other.opt().to_string_lossy()]);

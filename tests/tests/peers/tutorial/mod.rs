@@ -1,4 +1,4 @@
-//! Follows docs/guide/tutorial.md on three machines with systemd, and compares the output with the page.
+//! Follows the tutorial and other guides on three machines with systemd, and compares the output with the page.
 
 mod hosts;
 mod steps;
@@ -10,6 +10,7 @@ use std::{fs, time::Duration};
 use steps::Step;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guide/tutorial.md");
+const SERVER_PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guide/existing-server.md");
 const WATCHED_FOR: Duration = Duration::from_secs(60);
 
 /// What a reader keeps between two commands.
@@ -25,25 +26,50 @@ struct Reader {
 pub fn follow() -> Result<(), Failed> {
     let steps = steps::parse(&fs::read_to_string(PAGE)?);
     assert!(steps.iter().any(pulls_the_plug), "the tutorial loses no host");
-    let mut reader = Reader {
-        hosts: Hosts::start()?,
-        token: String::new(),
-        exports: Default::default(),
-        powered_off: None,
-    };
-    for step in &steps {
-        for host in reader.hosts_at(&step.place)? {
-            reader.take(step, host)?;
-        }
-    }
-    Ok(())
+    // Redis is installed beforehand, because its own unit isn't used.
+    Reader::new(Hosts::start(
+        "redis-server",
+        "systemctl mask redis-server; dpkg --install /opt/debian/*.deb",
+    )?)
+    .follow(&steps)
 }
+
+pub fn protect_an_existing_server() -> Result<(), Failed> {
+    let tutorial = fs::read_to_string(PAGE)?;
+    let (creation_of_cluster, _) = tutorial.split_once("\n## 2.").ok_or("the tutorial has no second step")?;
+    let packages = "redis-server curl mariadb-server php-fpm php-mysql nginx certbot";
+    let hosts = Hosts::start(packages, include_str!("existing-server.sh"))?;
+    let mut reader = Reader::new(hosts);
+    reader.follow(&steps::parse(creation_of_cluster))?;
+    reader.follow(&steps::parse(&fs::read_to_string(SERVER_PAGE)?))?;
+    reader.follow(&steps::parse(AFTER_THE_WAY_BACK))
+}
+
+/// The page has this as text. The site counts its visits: one before the guide, one in it, and this one.
+const AFTER_THE_WAY_BACK: &str = "```console
+shop-2# while ls /etc/systemd/system/*.d/50-holdfast.conf; do sleep 1; done; ! grep holdfast-volumes /proc/mounts
+shop-2# systemctl start mariadb php8.2-fpm nginx; curl -s http://localhost/
+visit 3 on shop-2
+```";
 
 fn pulls_the_plug(step: &Step) -> bool {
     step.command.starts_with("poweroff")
 }
 
 impl Reader {
+    fn new(hosts: Hosts) -> Self {
+        Self { hosts, token: String::new(), exports: Default::default(), powered_off: None }
+    }
+
+    fn follow(&mut self, steps: &[Step]) -> Result<(), Failed> {
+        for step in steps {
+            for host in self.hosts_at(&step.place)? {
+                self.take(step, host)?;
+            }
+        }
+        Ok(())
+    }
+
     fn hosts_at(&self, place: &str) -> Result<Vec<usize>, Failed> {
         match place {
             "all" => Ok((0..self.hosts.machines.len()).collect()),

@@ -34,6 +34,7 @@ use tonic::{Code, Request, Response, Status, transport::Channel};
 
 /// Simulations that this agent plays at the same time; more are refused. Each keeps a processor busy.
 const SIMULATIONS: usize = 2;
+const PACKAGES_MAX: usize = 256;
 
 static PLACES: Semaphore = Semaphore::const_new(SIMULATIONS);
 
@@ -66,6 +67,9 @@ impl DiagnosticsService for Diagnostics {
             }
         }
         if node == me {
+            if let Some(search) = &message.only_packages {
+                return self.search_packages(search).await.map(Response::new);
+            }
             return Ok(Response::new(self.examine(&call).await));
         }
         let name = self.0.with_view(|view| view.name(node));
@@ -193,6 +197,21 @@ impl Diagnostics {
         Ok(self.answer_with(found))
     }
 
+    async fn search_packages(&self, search: &v1::PackageSearch) -> Result<v1::ExamineNodeResponse, Status> {
+        if search.names.len() > PACKAGES_MAX {
+            return Err(errors::invalid("INVALID", format!("name at most {PACKAGES_MAX} packages")));
+        }
+        let names = holdfast_standby::missing_packages(&search.names).await.ok_or_else(|| {
+            errors::status(Code::Unavailable, "HOST_NOT_EXAMINED", "the package manager doesn't answer")
+        })?;
+        let node = self.0.with_view(|view| view.name(self.0.backend.identity.node));
+        Ok(v1::ExamineNodeResponse {
+            node,
+            missing_packages: Some(v1::PackageSearch { names }),
+            ..Default::default()
+        })
+    }
+
     fn answer_with(&self, found: Vec<holdfast_probes::Finding>) -> v1::ExamineNodeResponse {
         let node = self.0.backend.identity.name.clone();
         let summary = holdfast_probes::summary(&node, &found);
@@ -207,7 +226,12 @@ impl Diagnostics {
             found: finding.found,
             advice: finding.advice,
         };
-        v1::ExamineNodeResponse { node, summary, probes: found.into_iter().map(probe).collect() }
+        v1::ExamineNodeResponse {
+            node,
+            summary,
+            probes: found.into_iter().map(probe).collect(),
+            missing_packages: None,
+        }
     }
 
     fn steps(&self, faults: &[v1::Fault]) -> Result<Vec<Step>, Status> {

@@ -3,6 +3,7 @@
 use crate::errors::invalid;
 use cluster_core::{
     alerting::Condition,
+    driver::systemd::service_of,
     ledger::{Ledger, WorkloadSpec},
 };
 use holdfast_common::limits::SPECS_PER_APPLY;
@@ -46,7 +47,7 @@ pub fn check_units(ledger: &Ledger, specs: &[WorkloadSpec]) -> Result<(), Status
     if specs.iter().all(|spec| spec.driver.unit().is_none()) {
         return Ok(());
     }
-    let mut owners: BTreeMap<&str, &str> = BTreeMap::new();
+    let mut owners: BTreeMap<String, &str> = BTreeMap::new();
     for (name, workload) in &ledger.workloads {
         let stays = !workload.deleted && specs.iter().all(|spec| spec.name != *name);
         let named = workload.spec.driver.unit().filter(|_| stays);
@@ -54,12 +55,12 @@ pub fn check_units(ledger: &Ledger, specs: &[WorkloadSpec]) -> Result<(), Status
         let before = workload.update.filter(|_| stays && workload.good_version != 0);
         let before = before.and_then(|_| workload.spec_at(workload.good_version).driver.unit());
         let units = placed_units(workload).chain(named).chain(before);
-        owners.extend(units.map(|unit| (unit, name.as_str())));
+        owners.extend(units.map(|unit| (service_of(unit), name.as_str())));
     }
     for spec in specs {
         let Some(unit) = spec.driver.unit() else { continue };
         let name = spec.name.as_str();
-        if let Some(owner) = owners.insert(unit, name).filter(|owner| *owner != name) {
+        if let Some(owner) = owners.insert(service_of(unit), name).filter(|owner| *owner != name) {
             let text = format!(
                 "workload {name}: workload {owner} has the unit {unit} already; delete that one first and wait until it has \
                  ended, or name another unit"
@@ -114,6 +115,7 @@ mod tests {
         let refused = |specs: &[WorkloadSpec]| check_units(&stage.ledger, specs).is_err();
         assert!(refused(&[spec("web2", "nginx.service")]));
         assert!(refused(&[spec("a", "x.service"), spec("b", "x.service")]));
+        assert!(refused(&[spec("a", "nginx.timer")]), "it would start the same service");
         assert!(!refused(&[spec("web", "nginx.service"), spec("a", "x.service")]), "the same again");
         let changes_hands = [spec("web", "x.service"), spec("web2", "nginx.service")];
         assert!(!refused(&changes_hands));

@@ -9,6 +9,7 @@ pub(super) mod database;
 pub(super) mod database_care;
 mod exec;
 mod files;
+mod generate;
 mod logs;
 mod migrate;
 mod order;
@@ -50,6 +51,8 @@ use stop::StopArgs;
 pub enum WorkloadCommand {
     /// Create or update the workloads in the files
     Apply(ApplyArgs),
+    /// Print a workload file for systemd units that run on this host, so that they move together. Changes nothing
+    Generate(generate::GenerateArgs),
     /// All workloads and where they run
     List,
     /// Everything about one workload
@@ -129,9 +132,11 @@ pub enum WorkloadCommand {
 }
 
 pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliError> {
-    if let WorkloadCommand::Apply(args) = command {
-        return apply::apply(session, args).await;
-    }
+    let command = match command {
+        WorkloadCommand::Apply(args) => return apply::apply(session, args).await,
+        WorkloadCommand::Generate(args) => return generate::run(session, args).await,
+        needs_agent => needs_agent,
+    };
     let client = session.connect().await?;
     match command {
         WorkloadCommand::List => list(session, &client).await?,
@@ -202,7 +207,7 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
         WorkloadCommand::Delete { workload, if_exists } => {
             delete(session, &client, &workload, if_exists).await?
         }
-        WorkloadCommand::Apply(_) => {
+        WorkloadCommand::Apply(_) | WorkloadCommand::Generate(_) => {
             unreachable!("handled above, or rejected by the parser")
         }
     }

@@ -59,6 +59,10 @@ pub const ALL: &[(&str, fn())] = &[
     ("no_start_during_a_stop", triggers::no_start_during_a_stop),
     ("triggers_follow_their_unit", triggers::triggers_follow_their_unit),
     ("only_wanted_triggers_are_resumed", triggers::only_wanted_triggers_are_resumed),
+    (
+        "a_timer_starts_its_service_only_under_a_lease",
+        triggers::a_timer_starts_its_service_only_under_a_lease,
+    ),
     ("no_restart_after_a_crash", no_restart_after_a_crash),
     ("no_start_after_the_lease_ended", no_start_after_the_lease_ended),
     ("no_start_after_the_lease_ended_during_one", no_start_after_the_lease_ended_during_one),

@@ -18,7 +18,7 @@ const PROGRAMS: [&str; 6] = ["debootstrap", "unshare", "nsenter", "setpriv", "ti
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// Limits for making the root directory and for one command in the machine, in seconds.
 const INSTALL_LIMIT: &str = "900";
-const COMMAND_LIMIT: &str = "60";
+const COMMAND_LIMIT: &str = "300";
 const BOOT_LIMIT: Duration = Duration::from_secs(60);
 const END_LIMIT: Duration = Duration::from_secs(10);
 

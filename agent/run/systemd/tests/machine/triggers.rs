@@ -1,7 +1,7 @@
 //! The cases about what else can start a unit: its socket, path and timer units, and administrators.
 
 use super::{Client, Lease, PATIENCE, await_, await_state, state, systemctl, wait_for, write_unit};
-use holdfast_systemd::{disable, release, stop_unpermitted, suspend_triggers, take_over};
+use holdfast_systemd::{available, disable, release, stop_unpermitted, suspend_triggers, take_over};
 use rustix::process::Signal;
 use std::{fs, path::Path};
 
@@ -89,4 +89,37 @@ pub fn only_wanted_triggers_are_resumed() {
     wait_for(disable(unit)).unwrap();
     wait_for(release(unit)).unwrap();
     assert_eq!(state(&timer), "inactive", "the host has left its cluster");
+}
+
+pub fn a_timer_starts_its_service_only_under_a_lease() {
+    let (timer, service) = ("nightly.timer", "nightly.service");
+    write_unit(
+        service,
+        "[Service]\nType=oneshot\nExecStart=sh -c 'touch /run/nightly.ran; exec sleep 1000'\n",
+    );
+    write_unit(timer, "[Timer]\nOnActiveSec=10ms\nOnUnitInactiveSec=100ms\nAccuracySec=1ms\n");
+    let has_run = || Path::new("/run/nightly.ran").exists();
+    wait_for(available(Some(timer))).unwrap();
+    wait_for(take_over(service)).unwrap();
+    systemctl(&["start", service]);
+    assert!(!has_run());
+
+    let client = Client::start(&Lease::new(timer));
+    await_(has_run);
+    assert!(!wait_for(stop_unpermitted(timer, PATIENCE)).unwrap(), "the run has the lease");
+    systemctl(&["stop", timer]);
+    await_state(timer, "active");
+    client.stop();
+    assert_eq!(state(timer), "active", "it keeps its schedule, so that it repeats no run later");
+
+    fs::remove_file("/run/nightly.ran").unwrap();
+    wait_for(release(service)).unwrap();
+    await_state(timer, "inactive");
+    assert!(!has_run());
+    systemctl(&["start", timer]);
+    await_(has_run);
+    systemctl(&["stop", timer, service]);
+
+    write_unit("other.timer", "[Timer]\nOnActiveSec=1h\nUnit=nightly.service\n");
+    assert!(wait_for(available(Some("other.timer"))).unwrap_err().to_string().contains("other.service"));
 }

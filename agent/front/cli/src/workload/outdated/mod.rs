@@ -62,8 +62,9 @@ async fn scan(client: &CliClient, node: &Node) -> Result<Vec<String>, CliError> 
             plan::is_missing(node).then(|| format!("{name} isn't online, and wasn't examined.")),
         ));
     }
-    let answer =
-        client.examine_node(ExamineNodeRequest { node: node.id.clone(), only_outdated: true }).await?;
+    let answer = client
+        .examine_node(ExamineNodeRequest { node: node.id.clone(), only_outdated: true, only_packages: None })
+        .await?;
     let note = |probe: &NodeProbe| format!("{name}: {} {}", probe.found, probe.advice());
     match answer.probes.iter().find(|probe| probe.result() == ProbeResult::Failed) {
         Some(failed) => Err(CliError::Failed(format!("{} Nothing was restarted.", clean(&note(failed))))),
