@@ -117,7 +117,10 @@ impl Surveyor {
         let occasion = Occasion {
             baseline_ns: records.baselines_ns.get(path).copied().unwrap_or(0),
             searches: brief.searches.values().filter(is_here).map(|search| search.id).collect(),
-            is_in_use: brief.lineages.values().any(|lineage| lineage.path == path && lineage.end.is_none()),
+            is_in_use: brief.lineages.values().any(|lineage| {
+                lineage.end.is_none()
+                    && (lineage.path == path || lineage.also.iter().any(|also| also == path))
+            }),
         };
         let began = Instant::now();
         if self.readings.get(path).is_none_or(|last| last.occasion != occasion || last.valid_until <= began) {
