@@ -148,6 +148,11 @@ impl Report {
             Self::Addresses { statuses } if statuses.iter().any(|status| *status != status.for_level_3()) => {
                 5
             }
+            Self::Services { services }
+                if services.iter().any(|service| service.problem.is_some() || !is_default(&service.role)) =>
+            {
+                5
+            }
             Self::DataLinks { .. }
             | Self::SecretsLoaded { .. }
             | Self::Reloaded { .. }

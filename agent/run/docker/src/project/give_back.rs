@@ -253,6 +253,8 @@ async fn name_images(docker: &Docker, project: &Project) -> Result<(), Error> {
         let id = images::find(docker, pinned).await?.and_then(|found| found.id).ok_or_else(missing)?;
         match images::inspect(docker, &pinned.name).await? {
             Some(named) if named.id.as_ref() == Some(&id) => {}
+            // This host has imported the same archive.
+            Some(named) if pinned.content.is_some() && images::content_of(&named) == pinned.content => {}
             Some(_) => return Err(Error::OtherImage { name: pinned.name.clone(), id }),
             None => {
                 let (repository, tag) = image::reference(&pinned.name);

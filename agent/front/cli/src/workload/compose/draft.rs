@@ -185,7 +185,13 @@ impl Draft {
         let mut translation = translate(&config, &options);
         self.check_identity(&mut translation, earlier.as_ref(), &site);
         self.check_refusals(&translation, dry_run)?;
-        let found = site.examine(client, &self.spec.name, &translation, earlier.as_ref(), args.pull).await?;
+        let mut found =
+            site.examine(client, &self.spec.name, &translation, earlier.as_ref(), args.pull).await?;
+        let unbuilt = images::unbuilt(&config, &translation, earlier.as_ref(), &found);
+        if !unbuilt.is_empty() && !dry_run {
+            images::build(&self.request, &program, &translation.project, &unbuilt).await?;
+            found = site.examine(client, &self.spec.name, &translation, earlier.as_ref(), args.pull).await?;
+        }
         let image = match earlier {
             Some(_) => None,
             None => age::newest_image(client, &self.spec.name).await?,

@@ -1,10 +1,22 @@
 //! Records which image each service runs, so that a failover never changes a version.
 
+use super::invalid;
+use crate::{error::CliError, text::clean};
 use cluster_core::ledger::{PinnedImage, Pull};
-use holdfast_compose::{project::Project, translate::Translation};
+use holdfast_compose::{
+    config::{Config, Request},
+    mask::Mask,
+    program::{self, Program},
+    project::Project,
+    translate::Translation,
+};
 use holdfast_config::convert::FromWire as _;
 use holdfast_proto::v1::ExamineProjectResponse;
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
+
+const BUILD_WITHIN: Duration = Duration::from_hours(6);
+/// The variables of the shell that choose the engine and the builder.
+const BUILD_VARIABLES: [&str; 4] = ["DOCKER_HOST", "DOCKER_BUILDKIT", "BUILDX_BUILDER", "SSH_AUTH_SOCK"];
 
 /// An image of the project, once for all services that have it.
 struct Wanted<'p> {
@@ -38,6 +50,41 @@ pub fn questions(translation: &Translation, earlier: Option<&Project>, pull: boo
         _ => image,
     };
     wanted(translation, earlier, pull).into_iter().map(question).collect()
+}
+
+/// The services whose images `docker compose up` would build, because nobody has them. `found` answers `questions`.
+pub fn unbuilt(
+    config: &Config,
+    translation: &Translation,
+    earlier: Option<&Project>,
+    found: &ExamineProjectResponse,
+) -> Vec<String> {
+    let mut services = Vec::new();
+    for (wanted, answer) in wanted(translation, earlier, false).into_iter().zip(&found.images) {
+        let is_offered =
+            answer.image.as_ref().is_some_and(|image| image.id.is_some() || image.digest.is_some());
+        if translation.project.as_compose && wanted.recorded.is_none() && !is_offered {
+            let builder = translation.project.services.iter().find(|(name, service)| {
+                service.image == wanted.image && !config.resolved["services"][name]["build"].is_null()
+            });
+            services.extend(builder.map(|(name, _)| name.clone()));
+        }
+    }
+    services
+}
+
+pub async fn build(
+    request: &Request,
+    program: &Program,
+    project: &Project,
+    services: &[String],
+) -> Result<(), CliError> {
+    eprintln!("building {}", clean(&services.join(", ")));
+    let mut command = request.command(program);
+    command.envs(BUILD_VARIABLES.iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
+    command.args(["build", "--quiet", "--"]).args(services);
+    let built = program::run(command, "build", b"", BUILD_WITHIN).await;
+    built.map(drop).map_err(|error| invalid(Mask::new(&project.hidden).text(&error.to_string())))
 }
 
 /// `found` answers `questions`.
@@ -131,7 +178,7 @@ fn choose<'i>(
     }
     let note = (!offered.is_pinned()).then(|| match wanted.image.pull {
         Pull::Never => format!(
-            "warning: {node} doesn't have {name}, and it isn't pulled; build or load it, and apply again"
+            "warning: {node} doesn't have {name}, and it isn't pulled; it must be built or loaded there"
         ),
         Pull::Missing | Pull::Always => format!(
             "warning: the version of {name} isn't recorded until its first start: {}",
