@@ -15,20 +15,39 @@ pub fn processes() -> io::Result<impl Iterator<Item = u32>> {
 
 /// Those with an open file, their working directory or a mount in `kept`. Of those that share a mount, only the first is named.
 pub fn users_of(kept: &Path) -> Vec<String> {
+    search(kept, Scope::FilesAndMounts)
+}
+
+/// Only those with a mount, such as containers. This doesn't read the open files of all processes, so it can be repeated often.
+pub fn mounters_of(kept: &Path) -> Vec<String> {
+    search(kept, Scope::Mounts)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    Mounts,
+    FilesAndMounts,
+}
+
+fn search(kept: &Path, scope: Scope) -> Vec<String> {
     let own_program = fs::read_link("/proc/self/exe").ok();
     let within_mount = kept.strip_prefix(mounts::point_of(kept)).unwrap_or(kept);
     let mut namespaces = BTreeSet::new();
     let uses = |pid: &u32| {
         let process = PathBuf::from(format!("/proc/{pid}"));
-        let descriptors =
-            fs::read_dir(process.join("fd")).into_iter().flatten().flatten().map(|entry| entry.path());
-        let mut links = descriptors.chain([process.join("cwd")]).filter_map(|link| fs::read_link(link).ok());
+        let has_open_file = || {
+            let descriptors =
+                fs::read_dir(process.join("fd")).into_iter().flatten().flatten().map(|entry| entry.path());
+            let mut links =
+                descriptors.chain([process.join("cwd")]).filter_map(|link| fs::read_link(link).ok());
+            links.any(|path| path.starts_with(kept))
+        };
         let is_first =
             fs::read_link(process.join("ns/mnt")).is_ok_and(|namespace| namespaces.insert(namespace));
         // The agent reads the directory for its inventory.
         let is_holdfast =
             || fs::read_link(process.join("exe")).is_ok_and(|program| Some(program) == own_program);
-        (links.any(|path| path.starts_with(kept)) && !is_holdfast())
+        (scope == Scope::FilesAndMounts && has_open_file() && !is_holdfast())
             || (is_first && has_mount_of(&process, kept, within_mount))
     };
     let describe = |pid| {

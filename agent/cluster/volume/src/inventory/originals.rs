@@ -1,6 +1,9 @@
 //! Reads the volumes and directories that a Compose project has copied in on this host.
 
-use crate::{error::if_exists, filesystem::original::users_of};
+use crate::{
+    error::if_exists,
+    filesystem::original::{mounters_of, users_of},
+};
 use cluster_core::{
     ledger::FoundDirectory,
     limits::{SENTENCE_BYTES, clip},
@@ -18,7 +21,8 @@ pub fn originals_file(directory: &Path, service: &str) -> PathBuf {
     directory.join(format!("{service}.originals-1.json"))
 }
 
-/// `path` is that of the volume. The search for users is costly, so it ends once `earlier` shows an original without any.
+/// `path` is that of the volume. The search for open files is costly, so it ends once `earlier` shows an original without
+/// users. A container may be started on it at any time.
 pub fn list(directory: &Path, service: &str, path: &str, earlier: &[FoundDirectory]) -> Vec<FoundDirectory> {
     let at = |place: &Path| FoundDirectory {
         path: path.to_owned(),
@@ -39,9 +43,9 @@ pub fn list(directory: &Path, service: &str, path: &str, earlier: &[FoundDirecto
         let mut found = at(source);
         found.problem =
             marks::survey(source, &mut found).err().map(|error| clip(&error.to_string(), SENTENCE_BYTES));
-        if !earlier.iter().any(|known| known.kept_as == found.kept_as && known.users.is_empty()) {
-            found.users = users_of(&mounts::resolve(source));
-        }
+        let was_unused = earlier.iter().any(|known| known.kept_as == found.kept_as && known.users.is_empty());
+        let source = mounts::resolve(source);
+        found.users = if was_unused { mounters_of(&source) } else { users_of(&source) };
         found
     };
     sources
