@@ -104,7 +104,9 @@ fn problems_of_volume(spec: &WorkloadSpec, node: &str) -> Vec<Problem> {
         text: format!("data.path: {} doesn't exist, so this host has no files for the volume", volume.path),
         certain: false,
     });
-    errors.into_iter().filter_map(problem).chain(missing).collect()
+    let further =
+        volume.also.iter().map(|path| ("data.also", holdfast_volume::check_directory(Path::new(path)).err()));
+    errors.into_iter().chain(further).filter_map(problem).chain(missing).collect()
 }
 
 fn problems_of_database(spec: &WorkloadSpec, node: &str) -> Vec<Problem> {
@@ -355,7 +357,7 @@ impl<'s> Search<'s> {
             return;
         }
         let Fault { what, certain } = fault;
-        let is_restored = self.spec.data_directory().is_some_and(|directory| {
+        let is_restored = self.spec.data_directories().any(|directory| {
             // A link that leads nowhere may lead into the data.
             let dangles = |path: &Path| path.is_symlink() && !path.exists();
             let dir = Path::new(directory);
@@ -385,7 +387,8 @@ impl<'s> Search<'s> {
     /// The guard reads it before any hook runs.
     fn check_secret(&mut self, key: &str, secret: &Secret) {
         let is_in_data = |path: &str| {
-            self.spec.storage.volume().is_some_and(|volume| Path::new(path).starts_with(&volume.path))
+            self.spec.storage.has_volume()
+                && self.spec.data_directories().any(|directory| Path::new(path).starts_with(directory))
         };
         let fault = match secret {
             Secret::Cluster(name) => {

@@ -91,8 +91,10 @@ fn services(local: &LocalNode, ledger: &Ledger) -> BTreeMap<String, Service> {
     for (name, _, placement) in ledger.placements_on(local.identity.node) {
         let Some(workload) = ledger.workloads.get(name) else { continue };
         let running = workload.spec_of(placement);
-        let Some(directory) = running.data_directory() else { continue };
-        directories.push(PathBuf::from(directory));
+        if running.data_directory().is_none() {
+            continue;
+        }
+        directories.extend(running.data_directories().map(PathBuf::from));
         if may_dump_its_data(&workload.spec) {
             continue;
         }
