@@ -42,6 +42,11 @@ impl ComposeSpec {
         let source = &self.source;
         let lists =
             [&self.host_paths, &self.external_networks, &source.files, &source.env_files, &source.profiles];
-        of_images.chain(lists.into_iter().flatten())
+        let directories = self.directories.iter().flat_map(|(source, place)| [source, place]);
+        of_images
+            .chain(lists.into_iter().flatten())
+            .chain(directories)
+            .chain(&self.networks)
+            .chain(&self.volumes)
     }
 }

@@ -57,7 +57,6 @@ impl Translator<'_> {
                 } else {
                     self.check_new_parent(&origin);
                     self.list(Treatment::Replicated, origin.to_string());
-                    self.result.shared.insert(origin.to_string());
                 }
                 if kind != MountKind::ReadOnlyFiles {
                     self.add_source(&path, origin);
@@ -216,7 +215,6 @@ impl Translator<'_> {
                 "volume {key} keeps its data, although its `name` has changed; for other data, change its key"
             ));
         }
-        self.result.shared.insert(source.name().to_owned());
         self.add_source(&path, source);
         self.list(Treatment::Replicated, format!("volume {key}"));
         Some((MountKind::Volume, path))
