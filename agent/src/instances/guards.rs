@@ -16,6 +16,7 @@ use holdfast_guard::{
     sys::OWN_PROGRAM,
 };
 use holdfast_node::{Identity, directory};
+use holdfast_volume::RunDirectory;
 use holdfast_workload::{
     abilities::Abilities,
     drivers::{self, DriverHost},
@@ -62,6 +63,9 @@ impl Guards {
         let variables = holdfast_workload::files::variables_with(spec, &launch.earlier_secrets);
         let secrets =
             variables.iter().map(|(name, secret)| (name.clone(), secret_directory::resolved(secret)));
+        let mount = |(service, path): (&String, &String)| {
+            RunDirectory::of(self.identity.node, service).mount_at(path)
+        };
         GuardSpec {
             instance: launch.instance,
             workload: spec.name.clone(),
@@ -93,6 +97,7 @@ impl Guards {
             stop_method: None,
             asks_for_lease: false,
             volume: None,
+            used_volumes: wanted.provision.used_volumes.iter().map(mount).collect(),
             shares_mounts: false,
         }
     }

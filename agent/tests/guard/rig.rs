@@ -251,6 +251,7 @@ impl Rig {
             stop_method: Some(StopMethod::default()),
             asks_for_lease: false,
             volume: None,
+            used_volumes: Vec::new(),
             shares_mounts: false,
         }
     }

@@ -12,6 +12,12 @@ impl WorkloadSpec {
         if let Driver::Compose(project) = &self.driver { Some(project) } else { None }
     }
 
+    /// As in `ComposeSpec`.
+    #[must_use]
+    pub fn lenders(&self) -> &[String] {
+        self.compose().map_or(&[], |project| &project.lenders)
+    }
+
     /// Whether it is a project with `ComposeSpec::as_compose`.
     #[must_use]
     pub fn runs_as_compose(&self) -> bool {
@@ -41,6 +47,7 @@ impl Interface for Box<ComposeSpec> {
         let has_lists = !(self.directories.is_empty()
             && self.networks.is_empty()
             && self.volumes.is_empty()
+            && self.lenders.is_empty()
             && self.bound_ports.is_empty());
         if self.as_compose || has_lists || self.images.values().any(|image| image.origin.is_some()) {
             5
@@ -62,8 +69,9 @@ impl Interface for Box<ComposeSpec> {
     }
 
     fn runs_same_program(&self, new: &Driver) -> bool {
-        // The services are in the files. Other rules rename all networks, and need a client that knows them.
-        matches!(new, Driver::Compose(project) if project.as_compose == self.as_compose)
+        // The services are in the files. Other rules rename all networks, and need a client that knows them. The guard
+        // holds the volumes of the lenders from its start.
+        matches!(new, Driver::Compose(project) if project.as_compose == self.as_compose && project.lenders == self.lenders)
     }
 
     fn awaited(&self, _spec: &WorkloadSpec) -> Option<Text> {

@@ -1,7 +1,7 @@
-//! What a host needs besides the specification to give an instance its files and secrets.
+//! What a host needs besides the specification to give an instance its files, secrets and volumes.
 
 use crate::{
-    database::volume::Volume,
+    database::volume::{Volume, users},
     ids::Generation,
     ledger::{FileAccess, Ledger, Workload},
 };
@@ -15,6 +15,9 @@ pub struct Provision {
     pub file_access: BTreeMap<String, Option<FileAccess>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume: Option<VolumeFiles>,
+    /// The `data.path` of each other workload whose volume the instance uses, by the name of that workload.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub used_volumes: BTreeMap<String, String>,
 }
 
 /// Files in a volume move between hosts, so a host's own records don't tell what was last installed there.
@@ -44,7 +47,15 @@ impl Provision {
             generation: volume.copies.generation(),
             were_installed: workload.update.is_none(),
         });
-        Self { last_good: LastGood::of(ledger, workload), file_access: workload.file_access.clone(), volume }
+        let held = workload.placed().flat_map(|placement| users::held_by(workload, placement));
+        let with_path =
+            |name: &String| Some((name.clone(), Volume::of_service(ledger, name)?.spec.path.clone()));
+        Self {
+            last_good: LastGood::of(ledger, workload),
+            file_access: workload.file_access.clone(),
+            volume,
+            used_volumes: held.filter_map(with_path).collect(),
+        }
     }
 
     #[must_use]

@@ -84,6 +84,14 @@ impl Ledger {
         self.chain_of(workload).pop().unwrap_or(workload)
     }
 
+    /// Whether the other workload shares this one's host by a rule. A group ends when its volumes are being given back.
+    pub(crate) fn keeps_together(&self, workload: &Workload, other: &str) -> bool {
+        let has_same_head =
+            |other: &Workload| self.head_of(other).spec.name == self.head_of(workload).spec.name;
+        self.groups.members_with(&workload.spec.name).iter().any(|member| member == other)
+            || self.workloads.get(other).is_some_and(has_same_head)
+    }
+
     fn services_with_volumes(&self) -> impl Iterator<Item = &Workload> {
         let services = Volume::all(self).filter_map(|volume| volume.service());
         services.filter(|service| !service.deleted && service.spec.storage.has_volume())
@@ -93,13 +101,13 @@ impl Ledger {
         let mut all: Vec<Neighbours<'_>> = Vec::new();
         for workload in self.services_with_volumes() {
             let Some(project) = workload.spec.compose() else { continue };
-            let head = self.head_of(workload);
-            let mut joined = Neighbours {
-                heads: BTreeMap::from([(head.spec.name.as_str(), head)]),
-                resources: resources(project).collect(),
-            };
+            let lenders = project.lenders.iter().filter_map(|name| self.workloads.get(name));
+            let heads =
+                lenders.filter(|lender| !lender.deleted).chain([workload]).map(|one| self.head_of(one));
+            let heads: BTreeMap<_, _> = heads.map(|head| (head.spec.name.as_str(), head)).collect();
+            let mut joined = Neighbours { heads: heads.clone(), resources: resources(project).collect() };
             let is_related = |other: &mut Neighbours<'_>| {
-                other.heads.contains_key(head.spec.name.as_str())
+                heads.keys().any(|head| other.heads.contains_key(head))
                     || resources(project).any(|resource| other.resources.contains(&resource))
             };
             for mut other in all.extract_if(.., is_related) {

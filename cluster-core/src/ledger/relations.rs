@@ -1,5 +1,5 @@
-//! Checks what workloads say of each other: `after`, `placement.with` and `placement.apart`. `recovery::relations` keeps
-//! these rules.
+//! Checks what workloads say of each other: `after`, `placement.with`, `placement.apart` and the lenders of projects.
+//! `recovery::relations` keeps these rules.
 
 use super::{
     Feature, Kind, Ledger, Rejection, RejectionReason, WorkloadSpec,
@@ -7,6 +7,7 @@ use super::{
     validate::{Checked, ensure},
 };
 use crate::{
+    database::volume::Volume,
     limits::RELATIONS_MAX,
     text::{Text, catalogue::relations},
 };
@@ -34,6 +35,9 @@ impl Ledger {
     pub(super) fn check_relations(&self, specs: &[WorkloadSpec]) -> Checked {
         let planned =
             Planned { ledger: self, changed: specs.iter().map(|spec| (spec.name.as_str(), spec)).collect() };
+        for spec in specs {
+            planned.check_loans(spec)?;
+        }
         let mut acyclic = BTreeSet::new();
         for spec in specs.iter().filter(|spec| spec.has_relations()) {
             planned.check(spec)?;
@@ -41,9 +45,38 @@ impl Ledger {
         }
         Ok(())
     }
+
+    /// Refuses the deletion of a workload whose directories a project needs.
+    pub(super) fn check_no_borrower(&self, name: &str) -> Checked {
+        Planned { ledger: self, changed: BTreeMap::new() }.check_no_borrower(name)
+    }
 }
 
 impl<'l> Planned<'l> {
+    fn check_loans(&self, spec: &WorkloadSpec) -> Checked {
+        for lender in spec.lenders() {
+            let has_volume = self.get(lender).is_some_and(|lender| lender.storage.has_volume());
+            ensure(has_volume && spec.storage.has_volume() && *lender != spec.name, || {
+                relations::CANNOT_BORROW.with(&[&spec.name, lender])
+            })?;
+        }
+        let gives_back = !spec.storage.has_volume() && Volume::of_service(self.ledger, &spec.name).is_some();
+        if gives_back { self.check_no_borrower(&spec.name) } else { Ok(()) }
+    }
+
+    fn check_no_borrower(&self, lender: &str) -> Checked {
+        let services = Volume::all(self.ledger).filter_map(|volume| volume.service());
+        let mut specs =
+            services.filter(|service| !service.stopped).filter_map(|service| self.get(&service.spec.name));
+        match specs.find(|spec| spec.lenders().iter().any(|name| name == lender)) {
+            Some(borrower) => Err(reject(
+                RejectionReason::Invalid,
+                relations::HAS_BORROWER.with(&[&borrower.name, &lender]),
+            )),
+            None => Ok(()),
+        }
+    }
+
     fn get(&self, name: &str) -> Option<&'l WorkloadSpec> {
         let known =
             || self.ledger.workloads.get(name).filter(|known| !known.deleted && !known.spec.is_volume());

@@ -2,7 +2,10 @@
 
 use super::{obstacles, placement::needs, places::fulfils};
 use crate::{
-    database::{Database, volume::Volume},
+    database::{
+        Database,
+        volume::{Volume, users},
+    },
     group::Group,
     ids::NodeId,
     ledger::{InstanceState, Kind, Ledger, Mark, Node, Placement, Slot, Workload},
@@ -43,23 +46,6 @@ pub fn lead<'l>(ledger: &'l Ledger, workload: &Workload) -> Option<Lead<'l>> {
     Some(Lead { partner: group.leader, host: group.host() })
 }
 
-/// The volumes of its group whose files a follower may use: that of its partner, and those of the members in `after`.
-fn volumes_in_use<'l>(ledger: &'l Ledger, workload: &'l Workload) -> impl Iterator<Item = Volume<'l>> {
-    let members = ledger.groups.members_with(&workload.spec.name);
-    let named = workload.spec.predecessors().filter(|name| members.iter().any(|member| member == name));
-    let is_served = |volume: &Volume<'_>| {
-        volume.is_adopted() && volume.service().is_some_and(|service| service.spec.storage.has_volume())
-    };
-    named.filter_map(|name| Volume::of_service(ledger, name)).filter(is_served)
-}
-
-/// The member whose volume a follower waits for. It would otherwise find the host's own, older files in that place.
-#[must_use]
-pub fn with_unmounted_volume<'l>(ledger: &'l Ledger, workload: &'l Workload) -> Option<&'l Workload> {
-    let host = lead(ledger, workload)?.host?;
-    volumes_in_use(ledger, workload).find(|volume| !volume.is_mounted_on(host))?.service()
-}
-
 /// The host of a singleton, or that of a database's primary.
 #[must_use]
 pub fn host_of(ledger: &Ledger, partner: &Workload) -> Option<NodeId> {
@@ -78,7 +64,7 @@ pub fn awaited_by_start<'l>(ledger: &'l Ledger, workload: &'l Workload, slot: &S
     let mut earlier = workload.spec.after.iter().filter_map(|name| existing(ledger, name));
     let unready = earlier.find(|other| is_ordered && !is_ready(ledger, other));
     let without_host = || lead(ledger, workload).filter(|lead| lead.host.is_none()).map(|lead| lead.partner);
-    unready.or_else(without_host).or_else(|| with_unmounted_volume(ledger, workload))
+    unready.or_else(without_host).or_else(|| users::awaited_by(ledger, workload))
 }
 
 /// Says that an instance waits for the workload `awaited`, and whether that is in maintenance.
@@ -138,11 +124,7 @@ pub fn why_misplaced(ledger: &Ledger, workload: &Workload, placement: &Placement
 
 /// Whether the volume of its partner is being unmounted. The instance may use it, so it stops with the partner.
 pub(super) fn loses_volume(ledger: &Ledger, workload: &Workload, placement: &Placement) -> bool {
-    let leaves_host = |volume: Volume<'_>| {
-        let was_here = volume.copies.roles.primary.as_ref().is_some_and(|last| last.node == placement.node);
-        was_here && !volume.stays_mounted_for(placement)
-    };
-    if volumes_in_use(ledger, workload).any(leaves_host) {
+    if users::must_stop(ledger, workload, placement) {
         return true;
     }
     // A follower with a volume keeps running on another host until its own data can move.

@@ -11,7 +11,7 @@ use super::{
     relations,
 };
 use crate::{
-    database::volume::{Volume, service::Demand},
+    database::volume::{Volume, service::Demand, users},
     ids::{FailureId, Generation, LeaseEpoch, NodeId},
     ledger::{
         DataPlace, Failure, FailureState, Feature, InstanceState, JobLimit, Kind, Ledger, Lost, Mark, Node,
@@ -173,12 +173,11 @@ pub fn need(ledger: &Ledger, workload: &Workload, index: u32) -> Need {
             need => need,
         },
     };
-    if ledger.maintenance.covers(&workload.spec.name) {
-        return maintenance::restrict(ledger, workload, slot, need);
-    }
+    let is_in_maintenance = ledger.maintenance.covers(&workload.spec.name);
+    let need = if is_in_maintenance { maintenance::restrict(ledger, workload, slot, need) } else { need };
     let awaited = match need {
-        Need::Place => relations::awaited_by_start(ledger, workload, slot),
-        Need::Restore | Need::Retry { .. } => relations::with_unmounted_volume(ledger, workload),
+        Need::Place if !is_in_maintenance => relations::awaited_by_start(ledger, workload, slot),
+        Need::Place | Need::Restore | Need::Retry { .. } => users::awaited_by(ledger, workload),
         _ => None,
     };
     awaited.map_or(need, |other| Need::AwaitWorkload(other.spec.name.clone()))

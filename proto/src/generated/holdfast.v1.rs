@@ -1126,20 +1126,24 @@ pub struct ComposeSpec {
     /// Its names, mounts and restart rules are those of Compose. False for a project of release 0.3, until `--as-compose`.
     #[prost(bool, tag = "5")]
     pub as_compose: bool,
-    /// For each replicated directory or volume, its place below `DataSpec.path`.
+    /// For each replicated directory or volume, its place below `DataSpec.path`. That is an absolute path if a lender has it.
     #[prost(btree_map = "string, string", tag = "6")]
     pub directories: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// The networks that it creates, and the volumes that it mounts, by their names in the engine.
+    /// The networks that it creates, by their names in the engine.
     #[prost(string, repeated, tag = "7")]
     pub networks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The volumes and paths that it mounts, and that aren't replicated because of `DataSpec.ignore`.
     #[prost(string, repeated, tag = "8")]
     pub volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// `IP:PORT` for the ports that it publishes only on single addresses. Its other ports take all addresses of the host.
     #[prost(string, repeated, tag = "9")]
     pub bound_ports: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The other workloads whose replicated directories it mounts. It runs only where their volumes are mounted.
+    #[prost(string, repeated, tag = "10")]
+    pub lenders: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// How the command line has read a project. Paths are relative to the project's directory.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

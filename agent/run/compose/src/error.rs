@@ -2,7 +2,7 @@
 
 use cluster_core::text::{
     Text, ToText,
-    catalogue::{compose, files},
+    catalogue::{compose, files, relations},
 };
 use std::path::PathBuf;
 
@@ -23,6 +23,10 @@ pub enum Error {
     },
     HostPathMissing(String),
     HostPathNotCopied(String),
+    LoanMissing {
+        path: String,
+        lender: String,
+    },
     DataElsewhere {
         source_name: String,
         node: String,
@@ -55,6 +59,7 @@ impl ToText for Error {
             Self::File(error) => error.to_string().into(),
             Self::Format { what, why } => compose::UNREADABLE.with(&[what, why]),
             Self::HostPathMissing(path) => compose::HOST_PATH_MISSING.with(&[path]),
+            Self::LoanMissing { path, lender } => relations::LOAN_MISSING.with(&[path, lender]),
             Self::HostPathNotCopied(path) => files::HOST_PATH_NOT_COPIED.with(&[path]),
             Self::DataElsewhere { source_name, node, workload } => {
                 compose::DATA_ELSEWHERE.with(&[source_name, node, workload])

@@ -75,6 +75,19 @@ pub struct Project {
     /// The last order to carry edits over, for each path in the data.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub edited: BTreeMap<String, EditedOriginal>,
+    /// By the names of their sources. A relative path has the place that it would have in the data, whatever the checkout.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub loans: BTreeMap<String, Loan>,
+}
+
+/// A source that the services get from the volume of another workload.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Loan {
+    pub lender: String,
+    pub source: Source,
+    /// What the lender provides. `path` is that, or lies in it.
+    pub root: PathBuf,
+    pub path: PathBuf,
 }
 
 /// The `driver_opts` of a volume with the driver `local`.

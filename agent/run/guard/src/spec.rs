@@ -78,6 +78,9 @@ pub struct GuardSpec {
     /// The workload runs only while this is mounted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume: Option<VolumeMount>,
+    /// The same for the volumes of other workloads.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub used_volumes: Vec<VolumeMount>,
     /// The workload mounts file systems for the host. So it stays in the host's mount namespace, with the host's /proc.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shares_mounts: bool,
@@ -419,6 +422,7 @@ pub(crate) mod tests {
             stop_method: None,
             asks_for_lease: false,
             volume: None,
+            used_volumes: Vec::new(),
             shares_mounts: false,
         }
     }

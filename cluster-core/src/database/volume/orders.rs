@@ -16,7 +16,7 @@ pub struct VolumeOrders {
     pub system: Option<u64>,
     /// The primary was promoted in order to adopt its host's directory.
     pub adopts: bool,
-    /// It is proven that the service doesn't run on this host.
+    /// It is proven that the service doesn't run on this host. The other users of its files have stopped, too.
     pub service_is_stopped: bool,
     /// Who owns a new directory.
     pub user: Option<String>,
@@ -124,6 +124,7 @@ impl Volume<'_> {
         slot.placement.is_none()
             && unit_is_stopped
             && has_data_here
+            && !self.has_users_on(node)
             && !ledger.away_on(node).any(|(name, _)| name == self.service_name)
             && !ledger.revocations.values().any(may_hold_it)
     }

@@ -19,18 +19,21 @@ pub struct ComposeSpec {
     /// Its names, mounts and restart rules are those of Compose. From feature level 5 on, as are the fields below.
     #[serde(default, skip_serializing_if = "is_default")]
     pub as_compose: bool,
-    /// For each replicated directory or volume, its place in the data.
+    /// For each replicated directory or volume, its place in the data. That is an absolute path if a lender has it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub directories: BTreeMap<String, String>,
     /// The networks that it creates, by their names in the engine.
     #[serde(default, skip_serializing_if = "is_default")]
     pub networks: Vec<String>,
-    /// The volumes that it mounts, by their names in the engine.
+    /// The volumes and paths that it mounts, and that aren't replicated because of `data.ignore`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub volumes: Vec<String>,
     /// The addresses of the ports that it publishes only on single addresses. Its other ports take all addresses of the host.
     #[serde(default, skip_serializing_if = "is_default")]
     pub bound_ports: Vec<SocketAddr>,
+    /// The other workloads whose replicated directories it mounts.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub lenders: Vec<String>,
 }
 
 /// How the command line has read the project. Hosts don't use it.

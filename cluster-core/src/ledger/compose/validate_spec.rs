@@ -46,6 +46,7 @@ impl ComposeSpec {
         of_images
             .chain(lists.into_iter().flatten())
             .chain(directories)
+            .chain(&self.lenders)
             .chain(&self.networks)
             .chain(&self.volumes)
     }

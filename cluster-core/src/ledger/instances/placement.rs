@@ -2,7 +2,7 @@
 //! node.
 
 use crate::{
-    database::volume::Volume,
+    database::volume::{Volume, users},
     group::Group,
     ids::{Generation, InstanceId, LeaseEpoch, NodeId},
     lease::LeaseKind,
@@ -74,6 +74,7 @@ impl Ledger {
         };
         self.generation = generation;
         let runs_there = self.unit_runs(name, node);
+        let used_volumes = users::mounted_for(self, &self.workloads[name], node);
         let is_database = self.workloads[name].spec.storage.has_servers();
         let spec = &self.workloads[name].spec;
         let may_have_waited =
@@ -124,6 +125,7 @@ impl Ledger {
             halted_version: None,
             restart_ordered: false,
             services: Vec::new(),
+            used_volumes,
         });
         if let Some(drained) = self.nodes.get_mut(&node).filter(|node| node.scheduling == Scheduling::Drained)
         {

@@ -347,6 +347,9 @@ pub struct Placement {
     /// The containers of a Compose project, as its node has last reported them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub services: Vec<ServiceStatus>,
+    /// The other workloads whose volumes it may use, and which were mounted when it was placed. From feature level 5 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub used_volumes: BTreeSet<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -20,4 +20,7 @@ templates! {
     4913 MEMBER_AT_RISK "{0} of its group is at risk"
     4914 NETWORK_NOT_CREATED "the network {0} can't be created: {1}"
     4915 NETWORK_IN_USE "the network {0} can't be changed while the container {1} uses it; stop that project first"
+    4916 CANNOT_BORROW "workload {0}: it mounts directories of {1}, which must exist; both need data.copies"
+    4917 HAS_BORROWER "the project {0} mounts directories of {1}; first remove those mounts, or stop {0}"
+    4918 LOAN_MISSING "{0} doesn't exist; the workload {1} creates it when it starts"
 }

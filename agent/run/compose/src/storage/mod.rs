@@ -166,6 +166,16 @@ impl Storage {
         for path in project.created_paths.iter().map(Path::new).filter(|path| !path.exists()) {
             fs::create_dir_all(path).at("create", path)?;
         }
+        for loan in project.loans.values().filter(|loan| !loan.path.exists()) {
+            // An empty directory would be in the way of the files that the lender has yet to copy in.
+            if !loan.root.exists() {
+                return Err(Error::LoanMissing {
+                    path: loan.root.display().to_string(),
+                    lender: loan.lender.clone(),
+                });
+            }
+            fs::create_dir_all(&loan.path).at("create", &loan.path)?;
+        }
         Ok(())
     }
 

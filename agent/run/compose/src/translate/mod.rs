@@ -3,6 +3,7 @@
 mod addresses;
 mod files;
 mod keys;
+mod loans;
 mod mounts;
 mod outside;
 #[cfg(test)]
@@ -14,13 +15,14 @@ mod system;
 #[cfg(test)]
 mod tests;
 
+pub use loans::Offer;
 pub use outside::{Nature, outside_sources};
 
 use crate::{
     config::Config,
     listing,
     mask::{self, Mask},
-    project::{Condition, Definition, FIRST_VERSION, Project, Source, VERSION},
+    project::{Condition, Definition, FIRST_VERSION, Loan, Project, Source, VERSION},
 };
 use cluster_core::{
     ledger::{FileSource, PortProtocol},
@@ -57,6 +59,10 @@ pub struct Options {
     pub natures: BTreeMap<String, Nature>,
     /// What `~` means.
     pub home: Option<PathBuf>,
+    /// What other workloads replicate.
+    pub offers: Vec<Offer>,
+    /// `Project::loans` of the present version.
+    pub loans: BTreeMap<String, Loan>,
 }
 
 #[derive(Debug, Default)]
@@ -119,6 +125,7 @@ impl Translator<'_> {
         self.repeat_warnings();
         self.check_profiles();
         self.networks();
+        self.borrow();
         let binds = self.binds();
         for (name, definition) in fields(&config.resolved["services"]) {
             let service = self.service(name, definition, &binds);

@@ -2,6 +2,7 @@
 
 use super::{
     Translator, fields, items,
+    loans::live_mount,
     outside::{is_relative, path_source},
     overview::Treatment,
     text, without_extensions,
@@ -23,7 +24,10 @@ impl Translator<'_> {
     pub(super) fn binds(&mut self) -> Binds {
         let mut is_written: BTreeMap<PathBuf, bool> = BTreeMap::new();
         for (name, service) in fields(&self.config.resolved["services"]) {
-            for mount in items(&service["volumes"]).filter(|mount| is_relative(self.config, name, mount)) {
+            let is_own = |mount: &&Value| {
+                is_relative(self.config, name, mount) && self.loan_for(name, mount).is_none()
+            };
+            for mount in items(&service["volumes"]).filter(is_own) {
                 *is_written.entry(text(&mount["source"]).into()).or_default() |= mount["read_only"] != true;
             }
         }
@@ -106,7 +110,7 @@ impl Translator<'_> {
     }
 
     /// It doesn't depend on where the project's directory is.
-    fn path_in_data(&self, source: &Path) -> String {
+    pub(super) fn path_in_data(&self, source: &Path) -> String {
         let path = match self.relative(source) {
             (0, rest) => format!("project/{}", rest.display()),
             (up, rest) => format!("parent-{up}/{}", rest.display()),
@@ -134,6 +138,10 @@ impl Translator<'_> {
                 self.refuse(format!(
                     "service {name}: {target} is no absolute path; Compose takes a volume's name of one letter for a drive"
                 ));
+            }
+            if let Some(loan) = self.loan_for(name, mount) {
+                passed.push(live_mount(loan, mount));
+                continue;
             }
             let provided = match text(&mount["type"]) {
                 "volume" if source.is_empty() => self.anonymous_volume(name, target, service.replicas),

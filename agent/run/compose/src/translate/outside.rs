@@ -135,7 +135,7 @@ impl Translator<'_> {
     pub(super) fn add_absolute_binds(&mut self, is_written: &mut BTreeMap<PathBuf, bool>) {
         // A directory comes before what is in it.
         let paths: BTreeMap<PathBuf, Usage> = (self.outside.sources.iter())
-            .filter(|(name, _)| name.starts_with('/'))
+            .filter(|(name, _)| name.starts_with('/') && !self.result.project.loans.contains_key(*name))
             .map(|(name, usage)| (name.into(), *usage))
             .collect();
         for (path, usage) in paths {

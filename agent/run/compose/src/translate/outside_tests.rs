@@ -128,3 +128,26 @@ fn a_large_project_is_described_in_a_few_lines() {
     assert!(overview.len() == 1 && overview[0].ends_with("and 36 more are replicated"), "{overview:?}");
     assert!(notes.len() == 2 && notes[0].contains("V39") && notes[1].contains("/srv/films/39"), "{notes:?}");
 }
+
+#[test]
+fn what_another_workload_replicates_is_mounted_from_its_data() {
+    let offer = |source, root: &str| Offer { lender: "wiki".into(), source, root: root.into() };
+    let offers = vec![
+        offer(Source::Path("/srv/files".into()), "/data/wiki/host/srv/files"),
+        offer(Source::Volume("v".into()), "/data/wiki/volumes/media"),
+    ];
+    let mounts = [read_only("/srv/files/public", "/0"), volume("old", "/1"), bind("/srv/files-2", "/2")];
+    let first = with_mounts(&mounts, &Options { offers: offers.clone(), ..options() }).project;
+    assert_eq!(first.data_paths(), ["host/srv/files-2"].into());
+    assert!(first.host_paths.is_empty());
+    let passed = first.services["web"].list("volumes");
+    assert_eq!(
+        Vec::from_iter(passed.map(|mount| (text(&mount["source"]), mount["read_only"] == true))),
+        [("/data/wiki/host/srv/files/public", true), ("/data/wiki/volumes/media", false)]
+    );
+
+    let without_lender = Options { loans: first.loans.clone(), ..after(&first) };
+    assert_eq!(with_mounts(&mounts, &without_lender).project.services, first.services);
+    let own = with_mounts(&mounts[1..], &options()).project;
+    assert!(with_mounts(&mounts[1..], &Options { offers, ..after(&own) }).project.loans.is_empty());
+}

@@ -191,7 +191,8 @@ fn run_workload(
     state.reaper = outside.as_ref().map(reaper::Outside::reaper);
     let mut tree = Tree::prepare(&spec, &mut missing)?;
     tree.outside = outside;
-    watch.volume = spec.volume.as_ref().map(volume::VolumeLink::connect).transpose()?;
+    let mounts = spec.volume.iter().chain(&spec.used_volumes);
+    watch.volumes = mounts.map(volume::VolumeLink::connect).collect::<Result<_, _>>()?;
     state.init = tree.init().map(ProcessId::of).transpose()?;
     state.confinement = Some(tree.confinement(missing));
     let requests = spec.asks_for_lease.then(Requests::new).transpose()?;

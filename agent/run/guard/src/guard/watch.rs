@@ -37,8 +37,8 @@ pub struct Watch {
     page: Option<PageReader>,
     timer: KillTimer,
     ends_with: Option<u32>,
-    /// The loss of the volume ends the workload as the loss of the lease does. `None` once the workload is killed.
-    pub volume: Option<VolumeLink>,
+    /// The loss of a volume ends the workload as the loss of the lease does. Empty once the workload is killed.
+    pub volumes: Vec<VolumeLink>,
     has_lost_volume: bool,
 }
 
@@ -50,7 +50,7 @@ impl Watch {
             page: None,
             timer: KillTimer::new()?,
             ends_with: spec.ends_with,
-            volume: None,
+            volumes: Vec::new(),
             has_lost_volume: false,
         })
     }
@@ -83,7 +83,7 @@ impl Watch {
     }
 
     pub fn has_lost_volume(&mut self) -> bool {
-        self.has_lost_volume |= self.volume.as_ref().is_some_and(VolumeLink::is_lost);
+        self.has_lost_volume |= self.volumes.iter().any(VolumeLink::is_lost);
         self.has_lost_volume
     }
 
@@ -91,7 +91,7 @@ impl Watch {
     pub fn release_volume(&mut self) {
         // Remembers whether the loss of the volume is the cause.
         self.has_lost_volume();
-        self.volume = None;
+        self.volumes.clear();
     }
 
     fn is_orphaned(&self) -> bool {

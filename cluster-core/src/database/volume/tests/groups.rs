@@ -220,3 +220,63 @@ fn level_4_refuses_a_follower_with_a_volume() {
     let mut story = Story::of_level_4().with_volume();
     story.refusal(applied(member("web", Some(SERVICE), 3)));
 }
+
+fn borrower(name: &str, lender: &str) -> WorkloadSpec {
+    let mut spec = project(name, true, &[]);
+    if let Driver::Compose(project) = &mut spec.driver {
+        project.lenders.push(lender.to_owned());
+    }
+    spec
+}
+
+#[test]
+fn a_project_runs_only_where_the_volume_of_its_lender_is_mounted() {
+    let mut story = Story::group();
+    story.order(applied(borrower("proxy", "web")));
+    story.assert_together_on(N2);
+    let held =
+        crate::host::Provision::of(&story.play.ledger, &story.play.ledger.workloads["proxy"]).used_volumes;
+    assert_eq!(held, [("web".to_owned(), "/srv/web".to_owned())].into());
+
+    story.host_for("web", N3).stuck = Some(Stuck::CatchingUp);
+    story.wait();
+    story.play.lose(&["n2"]);
+    story.wait();
+    assert_eq!(["cache", "proxy"].map(|name| story.play.node_of(name, 0)), [Some(N3), None]);
+    story.host_for("web", N3).stuck = None;
+    story.wait();
+    assert_eq!(story.play.node_of("proxy", 0), Some(N3));
+}
+
+#[test]
+fn a_lender_keeps_its_volume_while_a_borrower_runs() {
+    let mut story = Story::group();
+    assert!(story.refusal(applied(borrower("proxy", "nothing"))).has(relations::CANNOT_BORROW));
+    story.order(applied(borrower("proxy", "web")));
+    let delete = || Body::WorkloadDeleted { name: "web".to_owned() };
+    assert!(story.refusal(delete()).has(relations::HAS_BORROWER));
+    assert!(story.refusal(applied(singleton("web"))).has(relations::HAS_BORROWER));
+    story.order(Body::WorkloadStopped { name: "proxy".to_owned() });
+    story.order(delete());
+}
+
+#[test]
+fn a_follower_is_stopped_for_the_last_pass_of_its_partner() {
+    let mut story = Story::replicated();
+    let mut timer = singleton("timer");
+    timer.placement.with = Some(SERVICE.to_owned());
+    story.order(applied(timer));
+    let uses =
+        |story: &Story| story.play.ledger.slot("timer", 0).unwrap().placement.clone().unwrap().used_volumes;
+    assert_eq!(uses(&story), [SERVICE.to_owned()].into());
+
+    let mut spec = story.play.ledger.workloads[SERVICE].spec.clone();
+    spec.storage.volume_mut().unwrap().also.push("/etc/app".to_owned());
+    for changed in [spec, singleton(SERVICE)] {
+        let before = story.starts_of("timer");
+        story.order(applied(changed));
+        story.wait();
+        assert!(story.starts_of("timer") > before, "{:#?}", story.play.trace);
+    }
+    assert!(uses(&story).is_empty());
+}

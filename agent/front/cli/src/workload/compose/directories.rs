@@ -11,7 +11,7 @@ use holdfast_compose::{
     translate::Translation,
 };
 use holdfast_proto::v1::Workload;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::Path};
 
 /// The parts of `ComposeSpec` that describe the mounts.
 pub struct Directories {
@@ -33,6 +33,9 @@ impl Directories {
             // An `apply` from another checkout must change nothing, so a path keeps its first spelling.
             let first = project.sources.get(path).filter(|first| matches!(first, Source::Path(_)));
             places.insert(first.unwrap_or(source).name().to_owned(), path.clone());
+        }
+        for loan in project.loans.values() {
+            places.insert(loan.source.name().to_owned(), loan.path.display().to_string());
         }
         for (name, service) in &project.services {
             for (target, mount) in
@@ -60,7 +63,9 @@ pub fn table(workload: &Workload, view: RenderContext) -> Option<String> {
     let host = data_node(workload).map(|node| format!("{node}:")).unwrap_or_default();
     let mut table = Table::new(&["DIRECTORY OR VOLUME", "LIVE FILES"]);
     for (source, place) in directories {
-        table.row([or_dash(source).into(), or_dash(&format!("{host}{data_path}/{place}")).into()]);
+        // A borrowed directory has an absolute path.
+        let live = Path::new(data_path).join(place);
+        table.row([or_dash(source).into(), or_dash(&format!("{host}{}", live.display())).into()]);
     }
     Some(format!("\n{}", table.render(0, view.color)))
 }

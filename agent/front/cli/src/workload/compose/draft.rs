@@ -3,7 +3,7 @@
 use super::{
     ComposeArgs, ROLLBACK_KEEPS_DATA, adoption, age,
     directories::Directories,
-    edits, images, imports, invalid, is_own_file,
+    edits, images, imports, invalid, is_own_file, loans,
     outside::Outside,
     sharing, spec,
     stored::{NewSecret, Stored},
@@ -178,6 +178,7 @@ impl Draft {
         let mut options = self.options(args, earlier.as_ref(), &site);
         let mut outside = Outside::default();
         if options.as_compose {
+            options.offers = loans::offers(&config, &self.spec.name, workloads);
             outside.sources = outside_sources(&config);
             let nodes = Vec::from_iter(data_node.into_iter().chain([site.node()]));
             options.natures = outside.survey(client, &nodes, earlier.as_ref()).await?;
@@ -231,8 +232,11 @@ impl Draft {
             translation.refusals.push(why);
             Vec::new()
         });
-        self.check_refusals(&translation, dry_run)?;
         let origin = imports::origin(&translation.project, &target, &self.spec);
+        loans::check_new(client, &mut translation, earlier.as_ref(), &site, data_node.or(origin.as_deref()))
+            .await?;
+        loans::check_lent(&mut translation, earlier.as_ref(), &options.data_path, workloads);
+        self.check_refusals(&translation, dry_run)?;
         self.plan_volume(stored.as_ref(), origin, imported_bytes);
         let (source, new_secret) = match secret.filter(|_| earlier.as_ref() == Some(&translation.project)) {
             Some(unchanged) => (FileSource::Secret(unchanged), None),
@@ -254,7 +258,7 @@ impl Draft {
         })
     }
 
-    /// Without `natures`, for which a node must be asked.
+    /// Without `natures` and `offers`, for which the cluster must be asked.
     fn options(&self, args: &ComposeArgs, earlier: Option<&Project>, site: &adoption::Site) -> Options {
         let new = Project { as_compose: site.knows_as_compose, ..Project::default() };
         let present = earlier.unwrap_or(&new);
@@ -271,6 +275,8 @@ impl Draft {
             ignored_paths: self.spec.ignored_paths.clone(),
             natures: BTreeMap::new(),
             home: std::env::home_dir(),
+            offers: Vec::new(),
+            loans: present.loans.clone(),
         }
     }
 

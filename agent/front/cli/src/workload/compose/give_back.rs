@@ -2,7 +2,7 @@
 
 use super::{
     draft::{all_absolute, default_name, keep_options},
-    invalid,
+    invalid, loans,
     stored::{Stored, data_node},
 };
 use crate::{
@@ -44,6 +44,7 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
     let spec = from_wire(&workload.spec.clone().unwrap_or_default()).map_err(invalid)?;
     keep_options(&mut request, &spec.compose().map(|project| project.source.clone()).unwrap_or_default())?;
     request.name = Some(project.name.clone());
+    loans::check_give_back(client, &name, spec.lenders()).await?;
     let node = check_host(client, &workload).await?;
     let unchanged = |error: &dyn std::fmt::Display| {
         CliError::Failed(format!("{shown} wasn't given back: {}", clean(&error.to_string())))

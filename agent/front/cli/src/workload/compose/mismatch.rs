@@ -3,7 +3,7 @@
 
 use holdfast_compose::{
     checksum,
-    project::{MountKind, Service, Source, is_within, place_of},
+    project::{Loan, MountKind, Service, Source, is_within, place_of},
     translate::Translation,
 };
 use holdfast_proto::v1::ExaminedContainer;
@@ -59,6 +59,13 @@ fn is_expected(translation: &Translation, service: &Service, target: &Path, sour
         return mount.kind == MountKind::ReadOnlyFiles
             || translation.sources.iter().any(is_here)
             || (is_within(&mount.path, "anonymous") && matches!(source, Source::Volume(_)));
+    }
+    let is_lent = |loan: &Loan| match &loan.source {
+        Source::Path(path) => real(path) == source.name(),
+        Source::Volume(name) => name == source.name(),
+    };
+    if service.has_mount_at(&target.to_string_lossy()) && translation.project.loans.values().any(is_lent) {
+        return true;
     }
     let passed = service
         .list("volumes")

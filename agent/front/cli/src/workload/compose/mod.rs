@@ -9,6 +9,7 @@ mod edits;
 pub(super) mod give_back;
 mod images;
 mod imports;
+mod loans;
 mod mismatch;
 mod networks;
 mod outside;

@@ -1,15 +1,16 @@
 //! Refuses a project that would share files with another workload, if only one of them has the live files.
 //!
-//! Each workload has a volume of its own, and the original of a replicated source is outdated. So the second of two projects
-//! that mount one source would silently get other files.
+//! The original of a replicated source is outdated. So a second project that mounts it, and can't borrow it (`loans`), would
+//! silently get other files.
 
+use super::loans::own_directories;
 use holdfast_compose::{
     project::{Project, Source, is_within, overlap},
     translate::Translation,
 };
 use holdfast_proto::v1::WorkloadSpec;
 
-const WAY_OUT: &str = "put the services that share it into one project, for example with `include`";
+const WAY_OUT: &str = "mount the same directory in both, or put the services that share it into one project";
 
 /// Only what this version adds is checked. `is_outside` tells an absolute path or an external volume.
 pub fn check(
@@ -45,14 +46,20 @@ pub fn check(
         }
         let Some(theirs) = &other.compose else { continue };
         let they_replicate =
-            |source: &Source| theirs.directories.keys().any(|known| is_within(source.name(), known));
+            |source: &Source| own_directories(theirs).any(|(known, _)| is_within(source.name(), known));
         // A second installation from the same files has volumes and directories of its own.
         let has_same_services = theirs.images.keys().eq(project.services.keys());
         for source in replicated.iter().filter(|source| is_outside(source) || !has_same_services) {
-            let mut mounted = theirs.directories.keys().chain(&theirs.volumes).chain(&theirs.host_paths);
+            // With Compose's rules, a project only reads its other paths of the host, and can borrow them later.
+            let of_host = theirs.host_paths.iter().filter(|_| !theirs.as_compose);
+            let mut mounted = theirs.directories.keys().chain(&theirs.volumes).chain(of_host);
             if they_replicate(source) || mounted.any(|known| is_within(known, source.name())) {
                 translation.refusals.push(format!(
                     "the project {name} mounts {source}, too, and the two would get different files; {WAY_OUT}"
+                ));
+            } else if let Some(path) = theirs.host_paths.iter().find(|path| is_within(path, source.name())) {
+                translation.notes.push(format!(
+                    "warning: {name} reads {path}, whose files will be outdated; apply {name} again, so that it gets the live ones"
                 ));
             } else if let Some(parent) =
                 theirs.host_paths.iter().find(|parent| is_within(source.name(), parent))

@@ -3,7 +3,7 @@
 use super::{
     Descriptors, HandoverError, POLL_EVERY, Program, Record, TRIAL_PASSED,
     children::{is_closed, kill_child, try_reap},
-    record::{SavedGuard, SavedRequests},
+    record::{SavedGuard, SavedRequests, SavedVolume},
     stand_in::StandIn,
 };
 use crate::guard::{Run, members::Member};
@@ -110,7 +110,12 @@ impl Run<'_> {
     }
 
     fn save(&self, program: &Program, stand_in: &StandIn, fds: &mut Descriptors) -> Record {
-        let volume = self.watch.volume.as_ref();
+        let volume = self.watch.volumes.first();
+        let further = self.watch.volumes.iter().skip(1).map(|volume| SavedVolume {
+            server: fds.pass(&volume.server),
+            io_process: volume.io_process.as_ref().map(|link| fds.pass(link)),
+        });
+        let further_volumes = further.collect();
         Record::Guard(Box::new(SavedGuard {
             program: program.clone(),
             state: self.state.clone(),
@@ -126,6 +131,7 @@ impl Run<'_> {
             reaper: self.tree.outside.as_ref().map(|outside| fds.pass(outside.link())),
             volume: volume.map(|volume| fds.pass(&volume.server)),
             volume_io: volume.and_then(|volume| volume.io_process.as_ref()).map(|link| fds.pass(link)),
+            further_volumes,
             requests: self.requests.as_ref().map(|requests| SavedRequests {
                 own: fds.pass(&requests.own_fd()),
                 workload: fds.pass(&requests.workload_fd()),

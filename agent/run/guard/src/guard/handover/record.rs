@@ -52,11 +52,19 @@ pub struct SavedGuard {
     pub stand_in: stand_in::Saved,
     pub recorder: Fd,
     pub reaper: Option<Fd>,
-    /// The connection to the volume's server.
+    /// The connection to the first volume's server.
     pub volume: Option<Fd>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume_io: Option<Fd>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub further_volumes: Vec<SavedVolume>,
     pub requests: Option<SavedRequests>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct SavedVolume {
+    pub server: Fd,
+    pub io_process: Option<Fd>,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -1,6 +1,10 @@
 //! The new guard's steps of a handover.
 
-use super::{HandoverError, POLL_EVERY, Program, init, record::SavedGuard, stand_in::StandIn};
+use super::{
+    HandoverError, POLL_EVERY, Program, init,
+    record::{SavedGuard, SavedVolume},
+    stand_in::StandIn,
+};
 use crate::{
     guard::{
         GuardError, Parts, Run, harden,
@@ -47,10 +51,12 @@ pub(super) fn check(dir: &Path, saved: &SavedGuard) -> Result<(), HandoverError>
 pub(super) fn run(dir: &Path, saved: SavedGuard) -> Result<(), GuardError> {
     let Prepared { signals, mut watch, groups } = prepare(dir, &saved)?;
     let (state, plan) = (saved.state, saved.plan);
-    watch.volume = saved.volume.map(|server| VolumeLink {
+    let first = saved.volume.map(|server| SavedVolume { server, io_process: saved.volume_io });
+    let link = |SavedVolume { server, io_process }| VolumeLink {
         server: server.take().into(),
-        io_process: saved.volume_io.map(|link| link.take().into()),
-    });
+        io_process: io_process.map(|link| link.take().into()),
+    };
+    watch.volumes = first.into_iter().chain(saved.further_volumes).map(link).collect();
     let mut tree = Tree::restore(saved.tree);
     if let (Some(groups), Some(reaper), Some(link)) = (groups, state.reaper, saved.reaper) {
         tree.outside = Some(Outside::new(groups, reaper, link.take()));

@@ -81,7 +81,7 @@ impl StandIn {
 
 fn run(watch: &mut Watch, fuse: OwnedFd, ready: OwnedFd) {
     let mut keep = vec![fuse.as_raw_fd(), ready.as_raw_fd()];
-    keep.extend(watch.volume.iter().flat_map(|volume| volume.connections()).map(AsRawFd::as_raw_fd));
+    keep.extend(watch.volumes.iter().flat_map(|volume| volume.connections()).map(AsRawFd::as_raw_fd));
     disk_process::close_others(&keep);
     let _unnamed = rustix::thread::set_name(c"holdfast-lease");
     let _reported = harden::harden("stand-in");
