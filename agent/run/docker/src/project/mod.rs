@@ -16,6 +16,7 @@ mod networks;
 mod original;
 mod output;
 mod provision;
+mod strays;
 mod supervision;
 mod survey;
 mod update;

@@ -157,6 +157,10 @@ impl Provider {
         Ok(Arc::new(Plan::new(version, &Site { has_namesake, ..Site::clone(&self.site) }, &local)))
     }
 
+    pub(super) fn has_namesake(&self) -> bool {
+        self.has_namesake.get() == Some(&true)
+    }
+
     fn has_originals(&self, project: &Project) -> bool {
         project.original.as_ref().is_some_and(|original| original.node == self.settings.node)
     }

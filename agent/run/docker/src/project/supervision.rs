@@ -6,6 +6,7 @@ use super::{
     exits::{self, Cause},
     output::{self, Lines, SharedOutput},
     provision::Provider,
+    strays,
     update::Update,
 };
 use crate::{
@@ -31,7 +32,7 @@ use holdfast_guard::client_files::{ClientFiles, Readiness, Status, StatusWriter}
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
-    sync::Arc,
+    sync::{Arc, Weak},
     time::{Duration, Instant},
 };
 use tokio::{
@@ -63,6 +64,8 @@ pub struct Supervision {
     copiers: JoinSet<()>,
     /// Has at most one task.
     edit_check: JoinSet<()>,
+    /// The same, with the plan whose networks it watches.
+    stray_watch: (JoinSet<()>, Weak<Plan>),
     outputs: BTreeMap<Key, SharedOutput>,
     names: BTreeMap<Key, NameService>,
     /// `None`: the containers are to be examined at once.
@@ -90,6 +93,7 @@ impl Supervision {
             probes: JoinSet::new(),
             copiers: JoinSet::new(),
             edit_check: JoinSet::new(),
+            stray_watch: (JoinSet::new(), Weak::new()),
             outputs: BTreeMap::new(),
             names: BTreeMap::new(),
             observed_at: None,
@@ -138,6 +142,7 @@ impl Supervision {
         let mut watcher = JoinSet::new();
         watcher.spawn(self.containers().clone().watch(changed.clone()));
         loop {
+            self.watch_for_strays();
             self.observe().await?;
             if std::mem::take(&mut self.lacks_container)
                 && let Err(error) = self.provider.replace_missing(&self.plan).await
@@ -165,6 +170,17 @@ impl Supervision {
                 () = changed.notified() => self.observed_at = None,
                 () = sleep(if is_quiet { TICK } else { TICK_WHILE_STARTING }) => {}
             }
+        }
+    }
+
+    fn watch_for_strays(&mut self) {
+        let plan = Arc::downgrade(&self.plan);
+        if !self.stray_watch.1.ptr_eq(&plan)
+            && !self.plan.networks.is_empty()
+            && !self.provider.has_namesake()
+        {
+            self.stray_watch = (JoinSet::new(), plan);
+            self.stray_watch.0.spawn(strays::keep_out(self.containers().docker.clone(), self.plan.clone()));
         }
     }
 
