@@ -6,6 +6,7 @@ use cluster_core::{
     ids::{InstanceId, NodeId},
     ledger::{self, Feature, InstanceState, Kind, Ledger, NodeState, Placement, Workload, WorkloadSpec},
     recovery::places::fulfils,
+    time::WallTime,
 };
 use holdfast_node::Identity;
 use std::{collections::BTreeSet, path::PathBuf};
@@ -39,6 +40,7 @@ pub struct Duty {
     pub spec: WorkloadSpec,
     pub role: Role,
     pub is_stopped: bool,
+    pub created_at: WallTime,
 }
 
 /// The work of one round.
@@ -66,6 +68,7 @@ impl Duties {
                     spec: workload.spec.clone(),
                     role,
                     is_stopped: workload.desired() == 0,
+                    created_at: workload.created_at,
                 });
             } else if !node.observations(&workload.spec.name).is_empty() || is_movable(workload) {
                 duties.unconcerned.insert(workload.spec.name.clone());

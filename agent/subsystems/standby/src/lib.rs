@@ -11,6 +11,7 @@ mod containers;
 mod duties;
 mod files;
 mod mentions;
+mod moving;
 mod packages;
 mod ports;
 mod problems;

@@ -93,7 +93,8 @@ impl Search<'_> {
         };
         let inputs = self.service.inputs().into_iter().filter(is_needed);
         let required = definition.required_paths.iter().chain(self.devices).cloned();
-        let missing = required.chain(inputs).find(|path| self.managed.is_missing(path))?;
+        let of_volume = || self.running?.moving.missing_file(self.managed).cloned();
+        let missing = required.chain(inputs).find(|path| self.managed.is_missing(path)).or_else(of_volume)?;
         let template =
             if missing.starts_with("/dev") { standbys::DEVICE_MISSING } else { standbys::PATH_MISSING };
         Some(template.with(&[&missing.display()]))

@@ -6,6 +6,7 @@ use crate::{
     duties::{Duty, Role, provided_paths},
     files::{Checksums, Managed},
     mentions::Mentions,
+    moving::MovingConfiguration,
     packages::{Installed, Packages},
     ports::{Listeners, Sockets},
     problems::Search,
@@ -56,7 +57,7 @@ struct Facts {
     image: Option<Image>,
     problem_of_engine: Option<Text>,
     checksums: Checksums,
-    /// Of the configuration that is in a volume. Only the running host has it.
+    /// Of the configuration that is in a volume. A standby has its own files there.
     checksums_in_volume: Checksums,
     sockets: Sockets,
     is_published: bool,
@@ -172,7 +173,10 @@ impl Record {
             roots.extend(facts.installed.iter().flat_map(|installed| &installed.configuration).cloned());
             own.configuration = facts.checksums.list(&roots, managed, &access);
         }
+        let in_volume =
+            facts.checksums_in_volume.list(&managed.further_parts(&roots), &Managed::default(), &access);
         if let Role::Runs { instance, assigned_ports } = role {
+            let processes = || processes_of_service(&State::read(guards, (*instance)?).ok()?).ok();
             let inputs = service.inputs().into_iter().filter(|path| !managed.covers(path) && path.exists());
             own.inputs = inputs.collect();
             own.reached = provided_paths(spec)
@@ -180,17 +184,15 @@ impl Record {
                     !path.parent().is_some_and(|above| managed.contains(above)) && access.reaches(path)
                 })
                 .collect();
-            facts
-                .sockets
-                .update(listeners, || processes_of_service(&State::read(guards, (*instance)?).ok()?).ok());
+            facts.sockets.update(listeners, processes);
             own.ports = facts.sockets.ports(spec, assigned_ports, listeners);
             // The configuration of a container refers to paths inside it.
             if !spec.driver.capabilities().uses_containers {
                 own.mentions =
                     Mentions::find(&facts.checksums.mentions(), &own.configuration, managed, &access);
-                let in_volume = &mut facts.checksums_in_volume;
-                in_volume.list(&managed.further_parts(&roots), &Managed::default(), &access);
-                let mut paths = in_volume.mentions();
+                own.moving =
+                    MovingConfiguration::find(in_volume, || processes().unwrap_or_default(), managed);
+                let mut paths = facts.checksums_in_volume.mentions();
                 paths.retain(|path| !managed.covers(path));
                 own.mentions_in_volume = Mentions::find(&paths, &own.configuration, managed, &access);
             }
@@ -215,8 +217,9 @@ impl Record {
                 managed,
                 &access,
             ));
-            let in_volume = running.mentions_in_volume.all_differences(&service.definition, managed, &access);
-            comparison.differences.extend(in_volume);
+            let mentioned = running.mentions_in_volume.all_differences(&service.definition, managed, &access);
+            comparison.differences.extend(mentioned);
+            comparison.differences.extend(running.moving.files_left_behind(&in_volume, self.duty.created_at));
             comparison
         });
         self.outcome = Some(Outcome::Checked {
@@ -312,8 +315,10 @@ mod tests {
 
         fn round(&mut self, role: Role) -> Vec<Concern> {
             let spec = WorkloadSpec::new("app", Kind::Singleton, &["sh", self.file.to_str().unwrap()]);
-            let mut record =
-                Record::continuing(self.record.take(), Duty { spec, role, is_stopped: self.is_stopped });
+            let mut record = Record::continuing(
+                self.record.take(),
+                Duty { spec, role, is_stopped: self.is_stopped, created_at: Default::default() },
+            );
             record.facts.service = Some(Service::of_workload(&record.duty.spec));
             record.examine_host(&self.managed, &Listeners::default(), Path::new("/no/guards"));
             record.report(&self.observations, &Setups::default());

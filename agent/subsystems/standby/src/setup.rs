@@ -3,6 +3,7 @@
 use crate::{
     files::{Listing, Managed},
     mentions::Mentions,
+    moving::MovingConfiguration,
     packages::Package,
     ports::Port,
     versions,
@@ -35,6 +36,7 @@ pub struct Setup {
     pub mentions: Mentions,
     /// Those of the configuration that is in a volume.
     pub mentions_in_volume: Mentions,
+    pub moving: MovingConfiguration,
     pub ports: BTreeSet<Port>,
     /// See `Listeners::network`.
     pub network: String,

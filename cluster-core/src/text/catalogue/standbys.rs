@@ -27,4 +27,6 @@ templates! {
     7221 IMAGE_DIFFERS "the image differs from that of the running container, although it has the same tag"
     7222 REFERENCE_MISSING "the configuration refers to {0}, which this host lacks and the running host has"
     7223 NO_MOUNT_POINT "{0} isn't a directory, so the volume can't be mounted there"
+    7224 NOT_IN_VOLUME "this host has got {0}, which the service's volume lacks; install the same packages on the \
+        running host, or copy the files there"
 }

@@ -9,6 +9,8 @@ mod processes;
 mod schedules;
 mod unit;
 
+pub(crate) use processes::modules_in;
+
 use crate::packages::Packages;
 use cluster_core::driver::systemd::is_timer;
 use holdfast_systemd::SystemdError;

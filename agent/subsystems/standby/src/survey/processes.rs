@@ -127,7 +127,7 @@ fn unix_listeners(table: &str) -> BTreeMap<u32, PathBuf> {
     table.lines().filter_map(listener).collect()
 }
 
-fn modules_in(maps: &str) -> BTreeSet<PathBuf> {
+pub fn modules_in(maps: &str) -> BTreeSet<PathBuf> {
     let is_module = |path: &&Path| {
         let directory = path.parent().and_then(Path::file_name).unwrap_or_default().to_string_lossy();
         path.extension().is_some_and(|extension| extension == "so")
