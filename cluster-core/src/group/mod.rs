@@ -70,7 +70,7 @@ impl<'l> Group<'l> {
         copies.primary().map(|primary| primary.node)
     }
 
-    /// Whether the leader leads only because it is the oldest of several projects. Then its failure is no more a reason
+    /// Whether the leader leads only because one of several projects must. Then its failure is no more a reason
     /// to move than that of a follower.
     #[must_use]
     pub fn has_accidental_leader(&self) -> bool {

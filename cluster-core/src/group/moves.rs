@@ -39,7 +39,7 @@ impl Group<'_> {
         let has_room = self.ledger.nodes.get(&id).is_some_and(|node| {
             !needs_room || loads.why_unfit_alone(self.ledger, member, id, node).is_none()
         });
-        has_data && has_room
+        has_data && has_room && self.ledger.node_of_directory(member).is_none_or(|only| only == id)
     }
 
     /// The host to which the leader should move for a follower: an operator has ordered that follower to move, or its

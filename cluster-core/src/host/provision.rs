@@ -6,7 +6,7 @@ use crate::{
     ledger::{FileAccess, Ledger, Workload},
 };
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Provision {
@@ -18,6 +18,9 @@ pub struct Provision {
     /// The `data.path` of each other workload whose volume the instance uses, by the name of that workload.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub used_volumes: BTreeMap<String, String>,
+    /// Only for a project: the fixed subnets of all projects, which may start on this host later.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub reserved_subnets: BTreeSet<String>,
 }
 
 /// Files in a volume move between hosts, so a host's own records don't tell what was last installed there.
@@ -55,6 +58,11 @@ impl Provision {
             file_access: workload.file_access.clone(),
             volume,
             used_volumes: held.filter_map(with_path).collect(),
+            reserved_subnets: if workload.spec.runs_as_compose() {
+                fixed_subnets(ledger)
+            } else {
+                BTreeSet::new()
+            },
         }
     }
 
@@ -62,6 +70,11 @@ impl Provision {
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
+}
+
+fn fixed_subnets(ledger: &Ledger) -> BTreeSet<String> {
+    let projects = Volume::all(ledger).filter_map(|volume| volume.service()?.spec.compose());
+    projects.flat_map(|project| project.subnets.iter().cloned()).collect()
 }
 
 impl LastGood {

@@ -3,10 +3,11 @@
 
 use super::{Body, ComposeSpec, Feature, Ledger, Mark, Workload};
 use crate::database::volume::Volume;
+use core::cmp::Reverse;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// It follows from the specifications. It is stored, because the leader asks for it in each evaluation.
+/// The members follow from the specifications. They are stored, because the leader asks for them in each evaluation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Groups {
     /// By the name of the leader. The leader comes first, and each workload after the one that it names.
@@ -119,12 +120,15 @@ impl Ledger {
         all
     }
 
-    /// For each project that follows another workload without naming it, that workload. The oldest one leads, so that a new
-    /// project moves no other.
+    /// For each project that follows another workload without naming it, that workload. The leader of the largest present group
+    /// leads, or else the oldest project, so that one that joins moves no other.
     fn leaders_of_neighbours(&self) -> BTreeMap<&str, &str> {
         let mut leaders = BTreeMap::new();
         for Neighbours { heads, .. } in self.find_neighbours() {
-            let first = heads.iter().min_by_key(|(_, head)| (follows_neighbours(head), head.created_at));
+            let first = heads.iter().min_by_key(|(name, head)| {
+                let led = self.groups.members.get(**name).map_or(0, Vec::len);
+                (follows_neighbours(head), Reverse(led), head.created_at)
+            });
             let Some((&leader, _)) = first else { continue };
             let followers = heads.iter().filter(|(name, head)| **name != leader && follows_neighbours(head));
             leaders.extend(followers.map(|(name, _)| (*name, leader)));

@@ -11,6 +11,15 @@ impl Survey<'_> {
     /// alert. One that is stopped or down loses nothing with its host, and so doesn't count.
     pub(super) fn check_group(&self, workload: &Workload, mut successors: Vec<NodeId>) -> Check<Vec<NodeId>> {
         let Some(group) = Group::of(self.ledger, &workload.spec.name) else { return Ok(successors) };
+        let is_tied =
+            |member: &&Workload| self.stays_with_directory(member) && self.hosts_of(member).next().is_some();
+        if let Some(member) = group.members().find(is_tied) {
+            return Err(verdict(
+                State::None,
+                Reporting::Own,
+                relations::MEMBER_STAYS.with(&[&member.spec.name]),
+            ));
+        }
         let counts = |member: &&Workload| {
             member.spec.name != workload.spec.name
                 && self.hosts_of(member).next().is_some()

@@ -33,7 +33,7 @@ fn hazard(ledger: &Ledger, workload: &Workload, id: NodeId, observation: &HostOb
         }
         Concern::StartProblem => standbys::START_WOULD_FAIL.with(&[text]),
         Concern::Downgrade | Concern::AddressDenied => text.clone(),
-        Concern::Difference | Concern::ChangedFile => return None,
+        Concern::Difference | Concern::ChangedFile | Concern::Neighbours => return None,
     };
     arrives(ledger, workload, id).then(|| protection::DOUBTFUL_TARGET.with(&[name, host, &doubt]))
 }

@@ -1144,6 +1144,9 @@ pub struct ComposeSpec {
     /// The other workloads whose replicated directories it mounts. It runs only where their volumes are mounted.
     #[prost(string, repeated, tag = "10")]
     pub lenders: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The subnets that its networks must have, in CIDR notation. No other network that Holdfast creates gets them.
+    #[prost(string, repeated, tag = "11")]
+    pub subnets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// How the command line has read a project. Paths are relative to the project's directory.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -3,7 +3,7 @@
 use crate::project::{Definition, Project};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const BRIDGE: &str = "bridge";
 
@@ -109,6 +109,20 @@ impl Project {
         memberships.any(|how| !how["ipv4_address"].is_null() || !how["ipv6_address"].is_null())
     }
 
+    /// The subnet of an external network was usually chosen by the engine of another host.
+    #[must_use]
+    pub fn has_fixed_subnet(&self, key: &str, network: &Network) -> bool {
+        !network.ipam.config.is_empty() && (!network.external || self.has_fixed_address_in(key))
+    }
+
+    /// Those of the named networks.
+    #[must_use]
+    pub fn fixed_subnets(&self) -> BTreeSet<String> {
+        let fixed =
+            self.named_networks().into_iter().filter(|(key, network)| self.has_fixed_subnet(key, network));
+        fixed.flat_map(|(_, network)| network.ipam.config).filter_map(|pool| pool.subnet).collect()
+    }
+
     /// The name that Compose gives this container.
     #[must_use]
     pub fn container_name(&self, service: &str, number: u32) -> String {
@@ -146,6 +160,22 @@ mod tests {
         ] {
             assert_eq!(network(wanted.clone()).is_fulfilled_by(&existing), is_fulfilled, "{wanted}");
         }
+    }
+
+    #[test]
+    fn the_recorded_subnet_of_an_external_network_is_fixed_only_by_an_address_in_it() {
+        let with = |subnet: &str, external: bool| json!({ "external": external, "ipam": { "config": [{ "subnet": subnet }] } });
+        let networks = json!({ "own": with("a", false), "joined": with("b", true), "pinned": with("c", true), "auto": {} });
+        let definition = json!({ "networks": { "pinned": { "ipv4_address": "10.0.0.2" } } });
+        let service =
+            crate::project::Service { definition: from_value(definition).unwrap(), ..Default::default() };
+        let project = Project {
+            as_compose: true,
+            networks: from_value(networks).unwrap(),
+            services: [("web".to_owned(), service)].into(),
+            ..Project::default()
+        };
+        assert_eq!(Vec::from_iter(project.fixed_subnets()), ["a", "c"]);
     }
 
     #[test]

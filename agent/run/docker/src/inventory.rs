@@ -1,17 +1,20 @@
-//! Asks the engine for its networks and images, for a standby's checks. Changes nothing.
+//! Asks the engine for its networks, containers and images, for a standby's checks. Changes nothing.
 
 use crate::{
-    container::WORKLOAD_LABEL,
+    container::{LABEL, WORKLOAD_LABEL},
     engine::{connect, find_socket},
     error::Error,
-    project::images,
+    project::{ONE_OFF_LABEL, images, name_of},
 };
-use bollard::{Docker, query_parameters::EventsOptions};
+use bollard::{
+    Docker,
+    query_parameters::{EventsOptions, ListContainersOptions},
+};
 use futures::StreamExt as _;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     time::{SystemTime, UNIX_EPOCH},
 };
 
@@ -58,6 +61,18 @@ impl Inventory {
         // The engine's order changes between requests.
         networks.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(networks)
+    }
+
+    /// The names of the running containers in these networks that belong to no workload, and aren't of `docker compose run`.
+    pub async fn unmanaged_in(&self, networks: &[String]) -> Result<BTreeSet<String>, Error> {
+        let filters = Some([("network".to_owned(), networks.to_vec())].into());
+        let running =
+            self.0.list_containers(Some(ListContainersOptions { filters, ..Default::default() })).await?;
+        let is_unmanaged = |labels: &HashMap<String, String>| {
+            !labels.contains_key(LABEL) && labels.get(ONE_OFF_LABEL).is_none_or(|is| is == "False")
+        };
+        let unmanaged = running.iter().filter(|container| container.labels.as_ref().is_none_or(is_unmanaged));
+        Ok(unmanaged.map(|container| name_of(container).to_owned()).collect())
     }
 
     pub async fn image(&self, name: &str) -> Result<Option<Image>, Error> {

@@ -2,9 +2,13 @@
 //!
 //! The images and external networks of Compose projects are part of the host's examination, which also pulls the images.
 
+use crate::setup::named;
 use cluster_core::{
     ledger::{DockerSpec, FileSource, Pull, WorkloadSpec},
-    text::{Text, catalogue::standbys},
+    text::{
+        Text,
+        catalogue::{relations, standbys},
+    },
 };
 use holdfast_compose::project::{Installation, Project};
 use holdfast_docker::inventory::{Image, Inventory, Network};
@@ -122,6 +126,16 @@ impl Engine {
         let exists =
             self.networks().await?.iter().any(|network| network.name == name || network.id.starts_with(name));
         Ok((!exists).then(|| standbys::NETWORK_MISSING.with(&[&name])))
+    }
+
+    /// For the running host. A site that a proxy leaves behind is down, although all workloads run.
+    pub async fn neighbours_of_project(&mut self, spec: &WorkloadSpec) -> Result<Option<Text>, NoAnswer> {
+        let Some(project) = spec.compose().filter(|project| !project.networks.is_empty()) else {
+            return Ok(None);
+        };
+        let names = answer(self.inventory().await?.unmanaged_in(&project.networks)).await;
+        let names = self.note(names)?;
+        Ok((!names.is_empty()).then(|| relations::NEIGHBOURS_STAY.with(&[&named(&Vec::from_iter(&names))])))
     }
 
     pub async fn problem_of_project(

@@ -56,6 +56,7 @@ struct Facts {
     project: Option<ProjectNeeds>,
     image: Option<Image>,
     problem_of_engine: Option<Text>,
+    neighbours: Option<Text>,
     checksums: Checksums,
     /// Of the configuration that is in a volume. A standby has its own files there.
     checksums_in_volume: Checksums,
@@ -68,8 +69,13 @@ enum Outcome {
     Checked { problem: Option<Text>, comparison: Option<Comparison> },
 }
 
-/// Withdraws all that this host has said as a standby.
+/// Withdraws all that this host has said about the workload.
 pub fn clear(observations: &Observations, workload: &str) {
+    clear_as_standby(observations, workload);
+    observations.set(workload, Concern::Neighbours, Vec::new());
+}
+
+fn clear_as_standby(observations: &Observations, workload: &str) {
     for concern in [Concern::StartProblem, Concern::Downgrade, Concern::Difference] {
         observations.set(workload, concern, Vec::new());
     }
@@ -124,6 +130,9 @@ impl Record {
             facts.installed = packages.of(service.packaged_files()).await;
         }
         if matches!(role, Role::Runs { .. }) {
+            if let Ok(neighbours) = engine.neighbours_of_project(spec).await {
+                facts.neighbours = neighbours;
+            }
             // A later pull doesn't change the running container.
             if facts.image.is_none() {
                 facts.image = engine.image(spec).await.ok().flatten();
@@ -235,10 +244,11 @@ impl Record {
         let name = self.duty.spec.name.clone();
         let problem_since = self.problem_since.take();
         if matches!(self.duty.role, Role::Runs { .. }) {
-            clear(observations, &name);
+            clear_as_standby(observations, &name);
         } else {
             setups.withdraw(&name);
         }
+        observations.set(&name, Concern::Neighbours, self.facts.neighbours.iter().cloned().collect());
         match self.outcome.take() {
             None => {}
             Some(Outcome::Runs(setup)) => self.publish(*setup, setups),

@@ -34,6 +34,9 @@ pub struct ComposeSpec {
     /// The other workloads whose replicated directories it mounts.
     #[serde(default, skip_serializing_if = "is_default")]
     pub lenders: Vec<String>,
+    /// The subnets that its networks must have, in CIDR notation.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub subnets: Vec<String>,
 }
 
 /// How the command line has read the project. Hosts don't use it.

@@ -47,6 +47,7 @@ impl ComposeSpec {
             .chain(lists.into_iter().flatten())
             .chain(directories)
             .chain(&self.lenders)
+            .chain(&self.subnets)
             .chain(&self.networks)
             .chain(&self.volumes)
     }

@@ -44,6 +44,8 @@ pub enum Concern {
     ChangedFile,
     /// This host has failed the test of its permission to move an address in the cloud. Treated like `StartProblem`.
     AddressDenied,
+    /// Containers that no workload runs share a network with the project on this host. From feature level 5 on.
+    Neighbours,
 }
 
 impl Node {

@@ -23,4 +23,8 @@ templates! {
     4916 CANNOT_BORROW "workload {0}: it mounts directories of {1}, which must exist; both need data.copies"
     4917 HAS_BORROWER "the project {0} mounts directories of {1}; first remove those mounts, or stop {0}"
     4918 LOAN_MISSING "{0} doesn't exist; the workload {1} creates it when it starts"
+    4919 MEMBER_STAYS "{0} of its group has its data only on this host"
+    4920 NEIGHBOURS_STAY "its networks also have {0}, which Holdfast doesn't run and a failover would leave behind; apply \
+        their projects, too"
+    4921 PORT_ON_ADDRESS "service {0} publishes a port on {1}, which the host doesn't keep; remove that address from `ports`"
 }

@@ -35,6 +35,8 @@ const NODES_NAMED: usize = 5;
 const RESTARTS_AGAIN: usize = 2;
 /// An instance no longer keeps failing once it has served for this long, and twice as long as any of its failed tries took.
 const STEADY_AFTER_MS: u64 = 20_000;
+/// A try may have lasted long only because it waited.
+const STEADY_AT_THE_LATEST_MS: u64 = 60_000;
 
 impl ApiView<'_> {
     /// All workloads, by name, without their protection. A deleted one is included until its last instance has ended.
@@ -313,7 +315,7 @@ impl ApiView<'_> {
         let is_steady = |failure: &ledger::Failure| {
             let tries = failure.steps.iter().filter(|step| step.to.is_some());
             let longest = tries.filter_map(|step| Some(step.finished_at?.since_ms(step.started_at))).max();
-            let needed_ms = STEADY_AFTER_MS.max(2 * longest.unwrap_or(0));
+            let needed_ms = (2 * longest.unwrap_or(0)).clamp(STEADY_AFTER_MS, STEADY_AT_THE_LATEST_MS);
             serves_since.is_some_and(|since| self.now.since_ms(since) >= needed_ms)
         };
         failure

@@ -7,6 +7,7 @@ use crate::{
     image,
 };
 use bollard::{Docker, query_parameters::TagImageOptions};
+use cluster_core::text::catalogue::relations;
 use holdfast_compose::{
     Error as ProjectError,
     config::Request,
@@ -19,6 +20,7 @@ use holdfast_mirror::{Context as _, Entry, marks, mirror};
 use std::{
     collections::BTreeMap,
     fs, io,
+    net::IpAddr,
     os::unix::fs::{MetadataExt as _, chown},
     path::{Path, PathBuf},
     process::Command,
@@ -41,12 +43,13 @@ pub struct GiveBack {
 }
 
 impl GiveBack {
-    /// Has Compose create its containers without starting them. The workload may still run.
+    /// Has Compose create its containers without starting them. The workload may still run. `addresses` are its own.
     pub async fn prepare(
         request: &Request,
         project: Project,
         workload: &str,
         data: &Path,
+        addresses: &[IpAddr],
     ) -> Result<Self, Error> {
         let docker = connect(&find_socket()).await.map_err(Error::Engine)?;
         Storage::open(data)?.check_not_given_back(&project, workload)?;
@@ -57,7 +60,8 @@ impl GiveBack {
         name_images(&docker, &project).await?;
         names::release(&docker, workload).await?;
         let prepared =
-            Self::create_containers(&docker, request, project.clone(), workload, data, &earlier).await;
+            Self::create_containers(&docker, request, project.clone(), workload, data, &earlier, addresses)
+                .await;
         if prepared.is_err() {
             names::give(&docker, &project, workload, true).await;
         }
@@ -78,6 +82,7 @@ impl GiveBack {
         workload: &str,
         data: &Path,
         earlier: &[original::Original],
+        addresses: &[IpAddr],
     ) -> Result<Self, Error> {
         let program = Program::find()?;
         provide_external_volumes(&docker, request, &program, &project).await?;
@@ -87,6 +92,7 @@ impl GiveBack {
         let mut created = original::find(docker, &project.name).await?;
         created.retain(|container| earlier.iter().all(|old| old.id() != container.id()));
         for container in &created {
+            check_ports(container, addresses)?;
             let Some(service) = project.services.get(container.service()) else { continue };
             for mount in container.0.mounts.iter().flatten() {
                 let Some((target, destination)) = mount.destination.as_ref().zip(mount.source.as_ref())
@@ -348,6 +354,17 @@ fn exchange_content(mount_point: &Path) -> Result<Option<PathBuf>, ProjectError>
     fs::remove_dir_all(&staged).at("remove", &staged)?;
     sync(mount_point)?;
     Ok(kept)
+}
+
+/// The container couldn't start once the workload's addresses are gone.
+fn check_ports(container: &original::Original, addresses: &[IpAddr]) -> Result<(), Error> {
+    let ports = container.0.host_config.iter().flat_map(|host| host.port_bindings.iter().flatten());
+    let bindings = ports.flat_map(|(_, bindings)| bindings.iter().flatten());
+    let mut bound = bindings.filter_map(|binding| binding.host_ip.as_ref()?.parse::<IpAddr>().ok());
+    match bound.find(|ip| addresses.contains(ip)) {
+        Some(ip) => Err(Error::Network(relations::PORT_ON_ADDRESS.with(&[&container.service(), &ip]))),
+        None => Ok(()),
+    }
 }
 
 #[cfg(test)]

@@ -28,6 +28,8 @@ pub use examine::{
     ExistingContainer, ExistingSource, Findings, HostState, Question, examine, examine_host, host_identity,
 };
 pub use give_back::GiveBack;
+pub(crate) use names::name_of;
+pub(crate) use original::ONE_OFF_LABEL;
 
 use crate::{
     client::{TERMINATED, process},
@@ -36,7 +38,11 @@ use crate::{
 use holdfast_compose::project::Installation;
 use provision::Provider;
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, path::PathBuf, process::ExitCode};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    process::ExitCode,
+};
 use supervision::Supervision;
 use tokio::select;
 
@@ -62,6 +68,8 @@ pub struct ProjectSettings {
     pub originals: PathBuf,
     /// Those of the workload, by name.
     pub ports: BTreeMap<String, u16>,
+    /// The engine mustn't choose these for a network, because other networks need them.
+    pub reserved_subnets: BTreeSet<String>,
 }
 
 impl AsRef<Settings> for ProjectSettings {

@@ -3,6 +3,7 @@
 use super::{PROJECT_LABEL, SERVICE_LABEL};
 use crate::{
     container::WORKLOAD_LABEL,
+    discard,
     error::{Error, has_status, reason},
     output::say,
 };
@@ -17,13 +18,14 @@ use holdfast_compose::{
     plan::Plan,
 };
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     fs::File,
     io,
     path::Path,
 };
 
 pub(super) const NETWORK_LABEL: &str = "com.docker.compose.network";
+const PLACEHOLDER_LABEL: &str = "holdfast.reserved-subnet";
 
 /// The settings of the network with this name, if the engine has one.
 pub async fn find(docker: &Docker, name: &str) -> Result<Option<Network>, Error> {
@@ -36,7 +38,12 @@ pub async fn find(docker: &Docker, name: &str) -> Result<Option<Network>, Error>
 
 /// `lock` is a directory that all projects of the host have in common. Some engines create two networks with one name if
 /// they are asked at the same time.
-pub async fn provide(docker: &Docker, plan: &Plan, lock: &Path) -> Result<(), Error> {
+pub async fn provide(
+    docker: &Docker,
+    plan: &Plan,
+    lock: &Path,
+    reserved: &BTreeSet<String>,
+) -> Result<(), Error> {
     if plan.networks.is_empty() {
         return Ok(());
     }
@@ -56,9 +63,33 @@ pub async fn provide(docker: &Docker, plan: &Plan, lock: &Path) -> Result<(), Er
             Some(_) => docker.remove_network(&wanted.name).await?,
             None => {}
         }
-        create(docker, plan, key, wanted).await?;
+        // A start that was killed may have left some.
+        release_subnets(docker).await?;
+        if !plan.version.project.has_fixed_subnet(key, wanted) {
+            occupy_subnets(docker, reserved.union(&plan.version.project.fixed_subnets())).await;
+        }
+        let created = create(docker, plan, key, wanted).await;
+        created.and(release_subnets(docker).await)?;
     }
     Ok(())
+}
+
+/// The engine can't be told to avoid a subnet, but it never chooses one that a network has.
+async fn occupy_subnets(docker: &Docker, subnets: impl Iterator<Item = &String>) {
+    for (number, subnet) in subnets.filter(|subnet| !subnet.contains(':')).enumerate() {
+        let pool = Pool { subnet: Some(subnet.clone()), ..Pool::default() };
+        let placeholder = Network {
+            name: format!("holdfast-reserved-subnet-{number}"),
+            ipam: AddressManagement { config: vec![pool], ..AddressManagement::default() },
+            labels: [(PLACEHOLDER_LABEL.to_owned(), "true".to_owned())].into(),
+            ..Network::default()
+        };
+        let _is_occupied_already = docker.create_network(request(placeholder)).await;
+    }
+}
+
+async fn release_subnets(docker: &Docker) -> Result<(), Error> {
+    Ok(discard::remove_networks(docker, &[PLACEHOLDER_LABEL.to_owned()]).await?)
 }
 
 /// Fails if `next` changes a network that a container of another project is using.

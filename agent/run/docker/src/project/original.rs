@@ -11,7 +11,7 @@ use holdfast_compose::project::Project;
 use std::time::Duration;
 
 /// Marks the containers of `docker compose run`.
-pub(super) const ONE_OFF_LABEL: &str = "com.docker.compose.oneoff";
+pub const ONE_OFF_LABEL: &str = "com.docker.compose.oneoff";
 const FILES_LABEL: &str = "com.docker.compose.project.config_files";
 
 pub struct Original(pub ContainerInspectResponse);

@@ -424,7 +424,8 @@ impl Provider {
 
     async fn create_missing(&self, plan: &Plan) -> Result<(), Error> {
         let installation = &self.settings.installation.0;
-        networks::provide(self.docker(), plan, installation.parent().unwrap_or(installation)).await?;
+        let lock = installation.parent().unwrap_or(installation);
+        networks::provide(self.docker(), plan, lock, &self.settings.reserved_subnets).await?;
         self.compose(plan, &["create", "--no-recreate", "--no-build"]).await
     }
 

@@ -22,7 +22,7 @@ use holdfast_guard::{
     spec::{GuardSpec, Step, Steps},
 };
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
     path::{Path, PathBuf},
     time::Duration,
@@ -43,6 +43,8 @@ pub struct DriverHost {
     pub names: Option<(String, SocketAddr)>,
     /// Files of the workload were just replaced, so a unit that runs already has old ones.
     pub has_new_files: bool,
+    /// As in `Provision`.
+    pub reserved_subnets: BTreeSet<String>,
 }
 
 impl DriverHost {

@@ -280,3 +280,22 @@ fn a_follower_is_stopped_for_the_last_pass_of_its_partner() {
     }
     assert!(uses(&story).is_empty());
 }
+
+#[test]
+fn an_older_project_that_joins_a_group_follows_it() {
+    let mut story = Story::replicated();
+    for (name, network) in [("old", "own"), ("proxy", "front"), ("site", "front")] {
+        story.order(applied(project(name, true, &[network])));
+    }
+    story.order(applied(project("old", true, &["own", "front"])));
+    assert_eq!(Group::of(&story.play.ledger, "old").unwrap().names, ["proxy", "old", "site"]);
+}
+
+#[test]
+fn a_member_that_is_tied_to_its_directory_keeps_its_group_on_that_host() {
+    let mut story = Story::group();
+    story.order(applied(WorkloadSpec { storage: Storage::default(), ..member("cache", Some(SERVICE), 3) }));
+    story.wait();
+    assert!(story.refusal(move_of(SERVICE, None)).has(relations::NO_TARGET_FOR_GROUP));
+    assert_eq!(story.protection_of(SERVICE), State::None);
+}

@@ -248,14 +248,9 @@ impl Draft {
             }
         };
         let notes = self.notes(&translation, earlier.as_ref(), dry_run);
-        Ok(Completed {
-            spec: self.into_spec(translation, source),
-            new_secret,
-            notes,
-            is_dry_run: dry_run,
-            replaces_data,
-            is_unproven,
-        })
+        let spec = self.into_spec(translation, source);
+        super::networks::check_ports(&spec, workloads)?;
+        Ok(Completed { spec, new_secret, notes, is_dry_run: dry_run, replaces_data, is_unproven })
     }
 
     /// Without `natures` and `offers`, for which the cluster must be asked.

@@ -50,8 +50,10 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
         CliError::Failed(format!("{shown} wasn't given back: {}", clean(&error.to_string())))
     };
     let data = Path::new(spec.data_directory().unwrap_or_default());
-    let give_back =
-        GiveBack::prepare(&request, project, &name, data).await.map_err(|error| unchanged(&error))?;
+    let addresses = Vec::from_iter(spec.addresses.iter().map(|address| address.ip));
+    let give_back = GiveBack::prepare(&request, project, &name, data, &addresses)
+        .await
+        .map_err(|error| unchanged(&error))?;
     if let Err(error) = give_back.copy() {
         give_back.abandon().await;
         return Err(unchanged(&error));

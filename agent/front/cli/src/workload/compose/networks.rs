@@ -1,8 +1,10 @@
-//! Decides what the networks of a project are on the hosts that don't have them yet.
+//! Decides what the networks of a project are on the hosts that don't have them yet, and checks its neighbours there.
 
 use crate::{client::CliClient, error::CliError};
+use cluster_core::ledger::WorkloadSpec;
 use holdfast_compose::{networks::Network, project::Project, translate::Translation};
-use holdfast_proto::v1::{ComposeSpec, ExamineProjectRequest, Workload};
+use holdfast_config::workload::message::from_wire;
+use holdfast_proto::v1::{self, ComposeSpec, ExamineProjectRequest, Workload};
 
 fn project_of(workload: &Workload) -> Option<&ComposeSpec> {
     workload.spec.as_ref()?.compose.as_ref()
@@ -73,6 +75,32 @@ pub async fn complete(
                 "it shares the network {name} with {}, so they run and move together",
                 names.join(", ")
             ));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a project that could never run on the host of a workload with which it must run.
+pub fn check_ports(spec: &WorkloadSpec, workloads: &[v1::WorkloadSpec]) -> Result<(), CliError> {
+    let Some(project) = spec.compose() else { return Ok(()) };
+    let others: Vec<WorkloadSpec> = workloads
+        .iter()
+        .filter(|other| other.name != spec.name)
+        .filter_map(|other| from_wire(other).ok())
+        .collect();
+    let shares_network = |other: &WorkloadSpec| {
+        other
+            .compose()
+            .is_some_and(|theirs| theirs.networks.iter().any(|name| project.networks.contains(name)))
+    };
+    for other in others.iter().filter(|other| shares_network(other) || project.lenders.contains(&other.name))
+    {
+        if let Some(port) = spec.fixed_ports().find(|port| other.needs_port(*port)) {
+            return Err(super::invalid(format!(
+                "{} and {} share a network or a directory, so they must run on one host, but both publish port {}; use \
+                 another port, or publish each on its own address",
+                spec.name, other.name, port.number
+            )));
         }
     }
     Ok(())

@@ -39,6 +39,7 @@ pub fn complete(
     let created = project.named_networks().into_values().filter(Network::is_created_by_holdfast);
     let networks = created.map(|network| network.name).collect();
     let bound_ports = if project.as_compose { bound_ports(&project, &spec) } else { Vec::new() };
+    let subnets = project.fixed_subnets().into_iter().collect();
     let lenders: BTreeSet<String> = project.loans.into_values().map(|loan| loan.lender).collect();
     spec.driver = Driver::Compose(Box::new(ComposeSpec {
         source,
@@ -48,6 +49,7 @@ pub fn complete(
         networks,
         as_compose: project.as_compose,
         bound_ports,
+        subnets,
         lenders: lenders.into_iter().collect(),
         ..ComposeSpec::default()
     }));
