@@ -89,6 +89,7 @@ fn timed_stops(ledger: &Ledger) -> Vec<Stop<'_>> {
         matches!(failure.subject, Subject::Workload(..))
             && failure.method == Method::Lease
             && failure.caused_by.is_none()
+            && !is_of_dead_host(ledger, failure)
     };
     let killed = recent_failures(ledger)
         .filter(lease_expired)
@@ -100,6 +101,21 @@ fn timed_stops(ledger: &Ledger) -> Vec<Stop<'_>> {
         Stop::between(&event.subject, WallTime(event.time.0.saturating_sub(ms)), event.time)
     });
     killed.chain(paused).collect()
+}
+
+/// The server of a copy stays placed on a dead host, and reports the end of its lease when that host returns. The leader
+/// that declared the host dead had a majority.
+fn is_of_dead_host(ledger: &Ledger, failure: &Failure) -> bool {
+    let Subject::Workload(name, index) = &failure.subject else { return false };
+    let Some(placement) = ledger.slot(name, *index).and_then(|slot| slot.placement.as_ref()) else {
+        return false;
+    };
+    ledger.failures.values().filter(|of_host| of_host.subject == Subject::Node(placement.node)).any(
+        |of_host| {
+            Duration::from_millis(of_host.declared_at.since_ms(failure.detected_at)) < LEADERLESS_FROM
+                && of_host.recovered_at.or(of_host.closed_at).is_none_or(|ended| ended >= failure.detected_at)
+        },
+    )
 }
 
 /// The singletons, databases and volumes that failed with the majority. Their hosts may have been off, too.
