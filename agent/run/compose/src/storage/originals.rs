@@ -123,14 +123,20 @@ impl Original {
     }
 
     /// Whether a file in `live` was written after the copy. Then the directory has data, and not only configuration, and
-    /// files of the original could belong to another state of that data.
+    /// files of the original could belong to another state of that data. An edit that was made in both places doesn't count.
     pub fn is_superseded_by(&self, live: &Path) -> Result<bool, Error> {
         let Some(top) = Entry::open(live)? else { return Ok(false) };
         let mut is_written = false;
         let mut examine = |entry: &Entry| -> Result<(), Error> {
             // The engine creates empty files as mount points.
             let has_content = entry.metadata.is_file() && entry.metadata.len() > 0;
-            is_written |= has_content && modified_ns(&entry.metadata) > self.copied_at_ns;
+            if !is_written && has_content && modified_ns(&entry.metadata) > self.copied_at_ns {
+                let path = entry.shown.strip_prefix(&top.shown).unwrap_or(&entry.shown);
+                is_written = match counterpart(self.path(), path)? {
+                    Counterpart::Present(own) => !is_same(&own, entry).at("compare", &entry.shown)?,
+                    Counterpart::Missing | Counterpart::Blocked => true,
+                };
+            }
             Ok(())
         };
         examine(&top)?;

@@ -103,7 +103,7 @@ impl Search<'_> {
             let may_be_carried =
                 edits.may_be_carried && edits.writer.is_none() && matches!(source, Source::Path(_));
             if may_be_carried && project.as_compose {
-                notes.push(format!("edits are carried over ({files}); the replaced files are kept"));
+                notes.push(format!("edits are carried over ({files}), and `workload rollback` keeps them; the replaced files are kept in {}/edited", self.data_path));
                 let (id, node) = (request_ids::next(), self.node.to_owned());
                 project
                     .edited
@@ -113,6 +113,8 @@ impl Search<'_> {
                     format!("the data isn't on {}", self.node)
                 } else if may_be_carried {
                     "that needs --as-compose".to_owned()
+                } else if !edits.was_copied {
+                    "this isn't the directory that was copied in".to_owned()
                 } else {
                     "the services or other containers write there, too".to_owned()
                 };

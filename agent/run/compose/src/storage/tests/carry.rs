@@ -92,6 +92,9 @@ fn what_a_service_has_written_is_never_replaced() {
     host.write("shop/conf/a.conf", "new");
     assert_eq!(carry(&host, &with_order(&host, &earlier, "1"), "n2"), 1, "the project has moved");
     assert!(!original(&host).is_superseded_by(&host.path(LIVE)).unwrap());
+    host.write("shop/conf/repeated.conf", "by hand");
+    host.write("data/project/conf/repeated.conf", "by hand");
+    assert!(!original(&host).is_superseded_by(&host.path(LIVE)).unwrap());
     host.write("data/project/conf/table", "1");
     assert!(original(&host).is_superseded_by(&host.path(LIVE)).unwrap());
     host.write("data/project/conf/a.conf", "of the service");
