@@ -2,7 +2,7 @@
 //! `recovery::relations` keeps these rules.
 
 use super::{
-    Feature, Kind, Ledger, Rejection, RejectionReason, WorkloadSpec,
+    Feature, Kind, Ledger, Mark, Rejection, RejectionReason, Workload, WorkloadSpec,
     apply::reject,
     validate::{Checked, ensure},
 };
@@ -46,8 +46,24 @@ impl Ledger {
         Ok(())
     }
 
-    /// Refuses the deletion of a workload whose directories a project needs.
-    pub(super) fn check_no_borrower(&self, name: &str) -> Checked {
+    /// Refuses the deletion of a workload whose directories others use, because they would go on with the host's older
+    /// files. A volume that release 0.3 could have had may be deleted as before.
+    pub(super) fn check_no_user_of_volume(&self, name: &str) -> Checked {
+        let is_shared = |workload: &Workload| {
+            workload.spec.storage.has_volume()
+                && !(workload.spec.further_directories().is_empty()
+                    && self.groups.members_with(name).is_empty())
+        };
+        if self.workloads.get(name).is_some_and(is_shared) {
+            let related = self.workloads.marked(Mark::Related).map(|(_, other)| other);
+            let users = related.filter(|other| {
+                !(other.deleted || other.stopped)
+                    && other.spec.predecessors().any(|named| named == name)
+                    && self.keeps_together(other, name)
+            });
+            let users: Vec<&String> = users.map(|user| &user.spec.name).collect();
+            ensure(users.is_empty(), || relations::HAS_FOLLOWERS.with(&[&Text::names(&users), &name]))?;
+        }
         Planned { ledger: self, changed: BTreeMap::new() }.check_no_borrower(name)
     }
 }

@@ -148,6 +148,11 @@ impl Volume<'_> {
         // Members that work don't stop for a host on which they couldn't start, unless the leader's data is in danger.
         let targets =
             self.switch_targets(chosen).filter(|node| must_leave || import.is_some() || !splits_group(node));
+        // What fails on every host is probably in the volume. Further rounds would only restart the other members.
+        let shares_volume = group.is_some() || !self.spec.also.is_empty();
+        let tries_new_hosts =
+            shares_volume && order.is_none() && !must_leave && !self.copies.is_impaired(from) && gave_up;
+        let targets = targets.filter(|node| !(tries_new_hosts && slot.gave_up_on.contains(node)));
         targets.min_by_key(|node| {
             let last_failure = slot.gave_up_on.iter().position(|failed| failed == node);
             (

@@ -313,7 +313,7 @@ impl Ledger {
     pub(in crate::ledger) fn workload_deleted(&mut self, entry: &Entry<'_>, name: &str) -> Outcome {
         self.check_not_volume(name)?;
         self.workload_mut(name)?;
-        self.check_no_borrower(name)?;
+        self.check_no_user_of_volume(name)?;
         self.mark_deleted(entry, name);
         self.retire_copies(name);
         self.maintenance.workloads.remove(name);

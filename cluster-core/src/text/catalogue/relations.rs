@@ -27,4 +27,6 @@ templates! {
     4920 NEIGHBOURS_STAY "its networks also have {0}, which Holdfast doesn't run and a failover would leave behind; apply \
         their projects, too"
     4921 PORT_ON_ADDRESS "service {0} publishes a port on {1}, which the host doesn't keep; remove that address from `ports`"
+    4922 HAS_FOLLOWERS "{0} may use the directories of {1}, and would get this host's older files; stop, delete or change \
+        them first"
 }

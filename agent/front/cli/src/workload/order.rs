@@ -11,7 +11,8 @@ pub fn ranks<'s>(specs: impl IntoIterator<Item = &'s WorkloadSpec>) -> BTreeMap<
     for rank in 0..waiting.len() {
         let is_free = |spec: &&&WorkloadSpec| {
             let partner = spec.placement.iter().flat_map(|placement| &placement.with);
-            spec.after.iter().chain(partner).all(|other| !waiting.contains_key(other))
+            let lenders = spec.compose.iter().flat_map(|project| &project.lenders);
+            spec.after.iter().chain(partner).chain(lenders).all(|other| !waiting.contains_key(other))
         };
         ranks.extend(waiting.values().filter(is_free).map(|spec| (spec.name.clone(), rank)));
         waiting.retain(|name, _| !ranks.contains_key(*name));

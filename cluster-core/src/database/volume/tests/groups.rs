@@ -299,3 +299,25 @@ fn a_member_that_is_tied_to_its_directory_keeps_its_group_on_that_host() {
     assert!(story.refusal(move_of(SERVICE, None)).has(relations::NO_TARGET_FOR_GROUP));
     assert_eq!(story.protection_of(SERVICE), State::None);
 }
+
+#[test]
+fn a_member_whose_directories_others_may_use_is_deleted_last() {
+    let mut story = Story::group();
+    let delete = |name: &str| Body::WorkloadDeleted { name: name.to_owned() };
+    assert!(story.refusal(delete(SERVICE)).has(relations::HAS_FOLLOWERS));
+    for name in ["web", "cache", SERVICE] {
+        story.order(delete(name));
+    }
+}
+
+#[test]
+fn a_leader_that_fails_on_every_host_stays_on_the_last_one() {
+    let mut story = Story::group();
+    let mut hosts = Vec::new();
+    for _ in 0..6 {
+        hosts.push(story.service_node().unwrap());
+        story.play.report(SERVICE, 0, Report::GaveUp { exit: Exit::Code(1), detail: Text::default() });
+        story.wait();
+    }
+    assert_eq!(hosts, [N2, N3, N1, N1, N1, N1], "{:#?}", story.play.trace);
+}
