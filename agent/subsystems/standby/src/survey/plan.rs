@@ -29,11 +29,20 @@ pub fn members(units: &[Unit], has_files_of: Ownership<'_>) -> Vec<Member> {
         let owner = members.iter().position(is_owner).unwrap_or(leader);
         members[owner].directories.push(directory);
     }
-    for later in (0..units.len()).filter(|later| *later != leader) {
-        for earlier in (0..units.len()).filter(|earlier| needs(&units[later], &units[*earlier])) {
-            if !waits_for(&members, earlier, later) {
-                members[later].after.insert(units[earlier].name.clone());
-            }
+    let pairs = || {
+        let followers = (0..units.len()).filter(|later| *later != leader);
+        followers.flat_map(|later| (0..units.len()).map(move |earlier| (later, earlier)))
+    };
+    let mut orders: Vec<_> =
+        pairs().filter(|(later, earlier)| needs(&units[*later], &units[*earlier])).collect();
+    orders.extend(
+        pairs().filter(|(later, earlier)| {
+            *earlier != leader && uses_files_of(&units[*later], &members[*earlier])
+        }),
+    );
+    for (later, earlier) in orders {
+        if !waits_for(&members, earlier, later) {
+            members[later].after.insert(units[earlier].name.clone());
         }
     }
     members[..=leader].rotate_right(1);
@@ -92,6 +101,12 @@ fn needs(later: &Unit, earlier: &Unit) -> bool {
         || (is_database(earlier) && !is_database(later))
 }
 
+/// A member gets another one's volume only if it names that member.
+fn uses_files_of(unit: &Unit, owner: &Member) -> bool {
+    let mut used = unit.directories.iter().map(|found| &found.path).chain(&unit.mentions);
+    used.any(|path| owner.directories.iter().any(|found| path.starts_with(&found.path)))
+}
+
 /// Also through other members. Each member waits for itself.
 fn waits_for(members: &[Member], waiting: usize, awaited: usize) -> bool {
     let mut direct =
@@ -132,9 +147,7 @@ mod tests {
         let mut php = unit("php", &[]);
         nginx.is_web_server = true;
         nginx.usage.users.insert(WWW_DATA);
-        nginx.mentions.insert("/run/php.sock".into());
         php.usage.users.insert(WWW_DATA);
-        php.usage.sockets.insert("/run/php.sock".into());
         assert_eq!(
             planned(&[nginx, php, unit("db", &[("/var/lib/db", Reason::Database)])]),
             [
@@ -143,6 +156,15 @@ mod tests {
                 r#"php after {"db"}: /var/www/shop /etc/php"#,
             ]
         );
+    }
+
+    #[test]
+    fn a_service_starts_after_the_one_whose_socket_it_names() {
+        let [db, mut nginx, mut php] =
+            [unit("db", &[("/db", Reason::Written)]), unit("nginx", &[]), unit("php", &[])];
+        nginx.mentions.insert("/run/php.sock".into());
+        php.usage.sockets.insert("/run/php.sock".into());
+        assert_eq!(planned(&[db, nginx, php])[1], r#"nginx after {"php"}: "#);
     }
 
     #[test]

@@ -38,7 +38,7 @@ pub fn text(survey: &Survey, cluster: Option<&Cluster>, address: Option<IpAddr>,
         file.member(member, address);
     }
     for timer in &survey.timers {
-        file.timer(timer);
+        file.timer(timer, &survey.members[1..]);
     }
     file.text
 }
@@ -125,8 +125,15 @@ impl File<'_> {
         }
     }
 
-    fn timer(&mut self, timer: &Timer) {
+    /// A script may use any directory, so it runs only while all volumes are mounted.
+    fn timer(&mut self, timer: &Timer, followers: &[Member]) {
         self.begin(&timer.unit);
+        let with_volumes = followers.iter().filter(|member| !member.directories.is_empty());
+        let earlier: Vec<&str> =
+            with_volumes.map(|member| self.names[member.unit.as_str()].as_str()).collect();
+        if !earlier.is_empty() {
+            self.line(&format!("after = {}", list(earlier.into_iter())));
+        }
         let tie = match &timer.tie {
             Tie::Requested => String::new(),
             Tie::Uses(directory) => format!(" It uses {}.", directory.display()),
@@ -242,6 +249,7 @@ mod tests {
         assert_eq!(data("php8-2-fpm-2").path, "/srv/a \"b\" \\c");
         assert_eq!(data("php8-2-fpm-2").from.as_deref(), Some("n1"));
         assert_eq!(spec("php8-2-fpm-2").after, ["php8-2-fpm"]);
+        assert_eq!(spec("certbot-timer").after, ["php8-2-fpm-2"]);
         assert_eq!(spec("certbot-timer").placement.as_ref().unwrap().with.as_deref(), Some("php8-2-fpm"));
     }
 }
