@@ -84,6 +84,9 @@ impl Database<'_> {
             }
         }
         steps.extend(self.volume().iter().flat_map(Volume::steps));
+        if self.is_held_by_its_group() {
+            steps.retain(|step| !matches!(step.change, RoleChange::SwitchOrdered { .. }));
+        }
         if self.is_in_maintenance() {
             // Commits would hang without the choice of another confirming standby.
             steps.retain(|step| {

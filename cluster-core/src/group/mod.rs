@@ -56,6 +56,10 @@ impl<'l> Group<'l> {
         self.leader.spec.name == name
     }
 
+    pub(crate) fn is_in_maintenance(&self) -> bool {
+        self.names.iter().any(|name| self.ledger.maintenance.covers(name))
+    }
+
     /// Where the followers belong. A leader with copies needn't run for that, so one that is stopped or keeps failing
     /// holds no follower back.
     #[must_use]
@@ -75,6 +79,17 @@ impl<'l> Group<'l> {
     #[must_use]
     pub fn has_accidental_leader(&self) -> bool {
         self.members().skip(1).any(|follower| self.ledger.named_partner(follower).is_none())
+    }
+}
+
+impl Database<'_> {
+    /// Whether it leads a group with a member in maintenance, which couldn't follow a planned switch. A host that shuts
+    /// down stops that member in any case.
+    pub(crate) fn is_held_by_its_group(&self) -> bool {
+        let name = self.volume().map_or(self.name(), |volume| volume.service_name);
+        let host = self.primary().and_then(|primary| self.ledger.nodes.get(&primary.node));
+        let group = Group::of(self.ledger, name).filter(|group| group.is_led_by(name));
+        group.is_some_and(|group| group.is_in_maintenance()) && !host.is_some_and(|host| host.stops)
     }
 }
 

@@ -11,7 +11,7 @@ impl Round<'_, '_> {
         let ledger = self.view.ledger;
         for group in Group::all(ledger) {
             let leader = group.leader;
-            if ledger.cluster_stop.is_some() || ledger.maintenance.covers(&leader.spec.name) {
+            if ledger.cluster_stop.is_some() || group.is_in_maintenance() {
                 continue;
             }
             let copies = copies_of(ledger, leader);

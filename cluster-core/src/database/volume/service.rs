@@ -115,8 +115,10 @@ impl Volume<'_> {
     /// The standby that should take over, because the service is moved, or can't or shouldn't run with the present primary.
     #[must_use]
     pub fn wanted_switch(&self) -> Option<NodeId> {
-        let (service, slot) =
-            self.service().zip(self.service_slot()).filter(|_| !self.copies.is_in_maintenance())?;
+        let (service, slot) = self
+            .service()
+            .zip(self.service_slot())
+            .filter(|_| !self.copies.is_in_maintenance() && !self.copies.is_held_by_its_group())?;
         let from = self.copies.leading()?.0.node;
         if let Some(group) = self.followed_group() {
             return self.switch_targets(Some(group.host().filter(|host| *host != from)?)).next();

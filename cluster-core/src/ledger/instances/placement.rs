@@ -331,7 +331,7 @@ impl Ledger {
         let volume = Volume::of_service(self, name);
         let follows = volume.is_some_and(|volume| volume.followed_group().is_some());
         if let Some(group) = Group::of(self, name).filter(|group| follows || group.is_led_by(name)) {
-            self.check_no_maintenance(&group.leader.spec.name)?;
+            group.names.iter().try_for_each(|member| self.check_no_maintenance(member))?;
             let stays = to.is_some() && to == group.host();
             if !stays && group.targets(to).is_empty() {
                 let why = relations::NO_TARGET_FOR_GROUP.with(&[&name, &Text::names(group.names)]);

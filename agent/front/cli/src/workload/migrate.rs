@@ -94,6 +94,11 @@ async fn companions(client: &CliClient, name: &str) -> Result<Vec<Workload>, Cli
             companions.push(other);
         }
     }
+    // Followers without a volume start only beside a leader that runs.
+    let leader = workload.group.first();
+    if leader != Some(&workload.name) && companions.iter().all(|other| Some(&other.name) != leader) {
+        companions.retain(|other| other.volume.is_some());
+    }
     Ok(companions)
 }
 

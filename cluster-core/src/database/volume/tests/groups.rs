@@ -321,3 +321,17 @@ fn a_leader_that_fails_on_every_host_stays_on_the_last_one() {
     }
     assert_eq!(hosts, [N2, N3, N1, N1, N1, N1], "{:#?}", story.play.trace);
 }
+
+#[test]
+fn a_member_in_maintenance_keeps_its_group_in_place() {
+    let mut story = Story::group();
+    story.order(Body::MaintenanceBegun { workload: Some("web".to_owned()), for_ms: 36_000_000 });
+    assert!(story.refusal(move_of("cache", None)).as_str().contains("maintenance"));
+    story.order(Body::NodeDraining { node: N2 });
+    story.wait();
+    assert_eq!([SERVICE, "web", "cache"].map(|name| story.play.node_of(name, 0)), [Some(N2); 3]);
+    story.order(Body::MaintenanceEnded { workload: Some("web".to_owned()), expired: None });
+    story.wait();
+    assert_ne!(story.service_node(), Some(N2));
+    story.assert_together_on(story.service_node().unwrap());
+}
