@@ -46,7 +46,7 @@ impl Guards {
     pub fn launch(&self, launch: &Launch, wanted: &Wanted, data: Option<&Settings>) -> Result<(), Text> {
         let host = DriverHost {
             has_new_files: launch.has_new_files,
-            reserved_subnets: wanted.provision.reserved_subnets.clone(),
+            other_networks: wanted.provision.networks.clone(),
             node: self.identity.node,
             certificate: self.certificate.clone(),
             exe: self.exe.clone(),

@@ -49,6 +49,7 @@ impl Interface for Box<ComposeSpec> {
             && self.volumes.is_empty()
             && self.lenders.is_empty()
             && self.subnets.is_empty()
+            && self.network_settings.is_empty()
             && self.bound_ports.is_empty());
         if self.as_compose || has_lists || self.images.values().any(|image| image.origin.is_some()) {
             5

@@ -41,7 +41,7 @@ pub use event::{
 };
 pub use instance::Process;
 pub use isolation::Stored;
-pub use provision::{LastGood, Provision, VolumeFiles};
+pub use provision::{LastGood, OtherNetworks, Provision, VolumeFiles};
 pub use status::Supervised;
 pub use wanted::{Current, Wanted};
 

@@ -3,7 +3,7 @@
 use crate::{
     database::volume::{Volume, users},
     ids::Generation,
-    ledger::{FileAccess, Ledger, Workload},
+    ledger::{FileAccess, Ledger, Workload, is_default},
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,9 +18,18 @@ pub struct Provision {
     /// The `data.path` of each other workload whose volume the instance uses, by the name of that workload.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub used_volumes: BTreeMap<String, String>,
-    /// Only for a project: the fixed subnets of all projects, which may start on this host later.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub reserved_subnets: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub networks: OtherNetworks,
+}
+
+/// What a project must know of the networks of other projects, which may start on its host later.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OtherNetworks {
+    /// The engine mustn't choose these for a network.
+    pub fixed_subnets: BTreeSet<String>,
+    /// As `ComposeSpec::network_settings`, for its external networks.
+    pub settings: BTreeMap<String, String>,
 }
 
 /// Files in a volume move between hosts, so a host's own records don't tell what was last installed there.
@@ -58,11 +67,7 @@ impl Provision {
             file_access: workload.file_access.clone(),
             volume,
             used_volumes: held.filter_map(with_path).collect(),
-            reserved_subnets: if workload.spec.runs_as_compose() {
-                fixed_subnets(ledger)
-            } else {
-                BTreeSet::new()
-            },
+            networks: OtherNetworks::of(ledger, workload),
         }
     }
 
@@ -72,9 +77,18 @@ impl Provision {
     }
 }
 
-fn fixed_subnets(ledger: &Ledger) -> BTreeSet<String> {
-    let projects = Volume::all(ledger).filter_map(|volume| volume.service()?.spec.compose());
-    projects.flat_map(|project| project.subnets.iter().cloned()).collect()
+impl OtherNetworks {
+    fn of(ledger: &Ledger, workload: &Workload) -> Self {
+        let mut found = Self::default();
+        let Some(own) = workload.spec.compose().filter(|project| project.as_compose) else { return found };
+        for project in Volume::all(ledger).filter_map(|volume| volume.service()?.spec.compose()) {
+            found.fixed_subnets.extend(project.subnets.iter().cloned());
+            let joined =
+                project.network_settings.iter().filter(|(name, _)| own.external_networks.contains(name));
+            found.settings.extend(joined.map(|(name, settings)| (name.clone(), settings.clone())));
+        }
+        found
+    }
 }
 
 impl LastGood {

@@ -1147,6 +1147,12 @@ pub struct ComposeSpec {
     /// The subnets that its networks must have, in CIDR notation. No other network that Holdfast creates gets them.
     #[prost(string, repeated, tag = "11")]
     pub subnets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The settings of each network that it defines, as JSON. A project that joins the network creates it with these.
+    #[prost(btree_map = "string, string", tag = "12")]
+    pub network_settings: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 /// How the command line has read a project. Paths are relative to the project's directory.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

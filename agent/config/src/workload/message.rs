@@ -140,7 +140,7 @@ convert_struct! { PinnedImage <=> PinnedImage { name, digest, id, content, platf
 convert_struct! { ComposeSource <=> ComposeSource { files, env_files, profiles, allow_engine_socket } }
 convert_struct! {
     ComposeSpec(project) <=> ComposeSpec(message) { source = or_default(message.source.as_ref())?, images, host_paths, external_networks,
-        as_compose, directories, networks, volumes, bound_ports, lenders, subnets }
+        as_compose, directories, networks, volumes, bound_ports, lenders, subnets, network_settings }
 }
 
 convert_struct! {

@@ -6,6 +6,9 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 const BRIDGE: &str = "bridge";
+/// Labels of Compose.
+pub const PROJECT_LABEL: &str = "com.docker.compose.project";
+pub const NETWORK_LABEL: &str = "com.docker.compose.network";
 
 /// A network as a Compose file describes it. For an external one, `apply` records the settings that it has on that host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,6 +110,16 @@ impl Project {
         let mut memberships =
             self.services.values().filter_map(|service| service.definition.get("networks")?.get(key));
         memberships.any(|how| !how["ipv4_address"].is_null() || !how["ipv6_address"].is_null())
+    }
+
+    /// With these labels, Compose knows a network of this project as its own after a give-back.
+    #[must_use]
+    pub fn with_labels(&self, key: &str, mut network: Network) -> Network {
+        if !network.external {
+            network.labels.insert(PROJECT_LABEL.to_owned(), self.name.clone());
+            network.labels.insert(NETWORK_LABEL.to_owned(), key.to_owned());
+        }
+        network
     }
 
     /// The subnet of an external network was usually chosen by the engine of another host.

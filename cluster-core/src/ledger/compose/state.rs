@@ -37,6 +37,9 @@ pub struct ComposeSpec {
     /// The subnets that its networks must have, in CIDR notation.
     #[serde(default, skip_serializing_if = "is_default")]
     pub subnets: Vec<String>,
+    /// The settings of each network that it defines, as JSON.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub network_settings: BTreeMap<String, String>,
 }
 
 /// How the command line has read the project. Hosts don't use it.

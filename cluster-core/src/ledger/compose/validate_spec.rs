@@ -42,10 +42,11 @@ impl ComposeSpec {
         let source = &self.source;
         let lists =
             [&self.host_paths, &self.external_networks, &source.files, &source.env_files, &source.profiles];
-        let directories = self.directories.iter().flat_map(|(source, place)| [source, place]);
+        let of_maps =
+            self.directories.iter().chain(&self.network_settings).flat_map(|(key, value)| [key, value]);
         of_images
             .chain(lists.into_iter().flatten())
-            .chain(directories)
+            .chain(of_maps)
             .chain(&self.lenders)
             .chain(&self.subnets)
             .chain(&self.networks)

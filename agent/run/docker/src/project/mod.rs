@@ -35,14 +35,11 @@ use crate::{
     client::{TERMINATED, process},
     settings::Settings,
 };
-use holdfast_compose::project::Installation;
+use cluster_core::host::OtherNetworks;
+use holdfast_compose::{networks::PROJECT_LABEL, project::Installation};
 use provision::Provider;
 use serde::{Deserialize, Serialize};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
-    process::ExitCode,
-};
+use std::{collections::BTreeMap, path::PathBuf, process::ExitCode};
 use supervision::Supervision;
 use tokio::select;
 
@@ -50,7 +47,6 @@ pub const CLIENT_COMMAND: &str = "compose-client";
 pub const PREPARE_COMMAND: &str = "compose-prepare";
 
 /// Compose's own labels.
-const PROJECT_LABEL: &str = "com.docker.compose.project";
 const NUMBER_LABEL: &str = "com.docker.compose.container-number";
 pub(crate) const SERVICE_LABEL: &str = "com.docker.compose.service";
 
@@ -68,8 +64,7 @@ pub struct ProjectSettings {
     pub originals: PathBuf,
     /// Those of the workload, by name.
     pub ports: BTreeMap<String, u16>,
-    /// The engine mustn't choose these for a network, because other networks need them.
-    pub reserved_subnets: BTreeSet<String>,
+    pub other_networks: OtherNetworks,
 }
 
 impl AsRef<Settings> for ProjectSettings {

@@ -1,6 +1,6 @@
 //! Creates the networks that keep their names. They outlive the instance, because other projects may have joined them.
 
-use super::{PROJECT_LABEL, SERVICE_LABEL};
+use super::SERVICE_LABEL;
 use crate::{
     container::WORKLOAD_LABEL,
     discard,
@@ -12,19 +12,18 @@ use bollard::{
     models::{ContainerSummary, Ipam, IpamConfig, NetworkCreateRequest, NetworkInspect},
     query_parameters::ListContainersOptions,
 };
-use cluster_core::text::catalogue::relations;
+use cluster_core::{host::OtherNetworks, text::catalogue::relations};
 use holdfast_compose::{
     networks::{AddressManagement, Network, Pool},
     plan::Plan,
 };
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, HashMap},
     fs::File,
     io,
     path::Path,
 };
 
-pub(super) const NETWORK_LABEL: &str = "com.docker.compose.network";
 const PLACEHOLDER_LABEL: &str = "holdfast.reserved-subnet";
 
 /// The settings of the network with this name, if the engine has one.
@@ -38,12 +37,7 @@ pub async fn find(docker: &Docker, name: &str) -> Result<Option<Network>, Error>
 
 /// `lock` is a directory that all projects of the host have in common. Some engines create two networks with one name if
 /// they are asked at the same time.
-pub async fn provide(
-    docker: &Docker,
-    plan: &Plan,
-    lock: &Path,
-    reserved: &BTreeSet<String>,
-) -> Result<(), Error> {
+pub async fn provide(docker: &Docker, plan: &Plan, lock: &Path, others: &OtherNetworks) -> Result<(), Error> {
     if plan.networks.is_empty() {
         return Ok(());
     }
@@ -65,8 +59,16 @@ pub async fn provide(
         }
         // A start that was killed may have left some.
         release_subnets(docker).await?;
-        if !plan.version.project.has_fixed_subnet(key, wanted) {
-            occupy_subnets(docker, reserved.union(&plan.version.project.fixed_subnets())).await;
+        let project = &plan.version.project;
+        // The project that defines the network may have changed it since this one recorded it.
+        let of_owner =
+            others.settings.get(&wanted.name).and_then(|settings| serde_json::from_str(settings).ok());
+        let of_owner = of_owner.filter(|network: &Network| {
+            wanted.external && !(network.ipam.config.is_empty() && project.has_fixed_address_in(key))
+        });
+        let wanted = of_owner.unwrap_or_else(|| project.with_labels(key, wanted.clone()));
+        if !project.has_fixed_subnet(key, &wanted) {
+            occupy_subnets(docker, others.fixed_subnets.union(&project.fixed_subnets())).await;
         }
         let created = create(docker, plan, key, wanted).await;
         created.and(release_subnets(docker).await)?;
@@ -124,14 +126,8 @@ async fn users(docker: &Docker, name: &str) -> Result<Vec<ContainerSummary>, Err
     Ok(docker.list_containers(Some(ListContainersOptions { filters, ..Default::default() })).await?)
 }
 
-async fn create(docker: &Docker, plan: &Plan, key: &str, wanted: &Network) -> Result<(), Error> {
+async fn create(docker: &Docker, plan: &Plan, key: &str, mut wanted: Network) -> Result<(), Error> {
     let project = &plan.version.project;
-    let mut wanted = wanted.clone();
-    if !wanted.external {
-        // After a give-back, Compose knows it as its own.
-        wanted.labels.insert(PROJECT_LABEL.to_owned(), project.name.clone());
-        wanted.labels.insert(NETWORK_LABEL.to_owned(), key.to_owned());
-    }
     let mut created = docker.create_network(request(wanted.clone())).await;
     // The engine of another host has probably chosen that subnet, and this one has given it to another network.
     if created.is_err()

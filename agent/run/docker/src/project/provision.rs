@@ -1,12 +1,6 @@
 //! Provides everything that the containers of a plan need, and has Compose create them. It starts none.
 
-use super::{
-    ProjectSettings,
-    containers::Containers,
-    images,
-    networks::{self, NETWORK_LABEL},
-    original,
-};
+use super::{ProjectSettings, containers::Containers, images, networks, original};
 use crate::{
     client::{delete, socket},
     container::{LABEL, LOG_FILE_SIZE, LOG_FILES, WORKLOAD_LABEL},
@@ -25,6 +19,7 @@ use holdfast_common::mounts::volume::SpaceRequests;
 use holdfast_compose::{
     Error as ProjectError,
     mask::Mask,
+    networks::NETWORK_LABEL,
     plan::{Plan, Site, Version},
     program::{self, Program},
     project::Project,
@@ -425,7 +420,7 @@ impl Provider {
     async fn create_missing(&self, plan: &Plan) -> Result<(), Error> {
         let installation = &self.settings.installation.0;
         let lock = installation.parent().unwrap_or(installation);
-        networks::provide(self.docker(), plan, lock, &self.settings.reserved_subnets).await?;
+        networks::provide(self.docker(), plan, lock, &self.settings.other_networks).await?;
         self.compose(plan, &["create", "--no-recreate", "--no-build"]).await
     }
 

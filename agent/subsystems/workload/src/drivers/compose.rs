@@ -29,7 +29,7 @@ impl Runtime for ComposeSpec {
             data: spec.data_directory().ok_or("it has no data directory")?.into(),
             originals: holdfast_volume::originals_file(&host.images(), &spec.name),
             ports: ports.clone(),
-            reserved_subnets: host.reserved_subnets.clone(),
+            other_networks: host.other_networks.clone(),
         };
         let text = serde_json::to_string(&settings).map_err(|error| error.to_string())?;
         run_client(guard, host, CLIENT_COMMAND, VARIABLE, text);

@@ -13,6 +13,7 @@ pub use engine::image_settings;
 use crate::{abilities::Abilities, exec_check::Runner};
 use cluster_core::{
     driver::exec::Process,
+    host::OtherNetworks,
     ids::{InstanceId, NodeId},
     ledger::{Driver, Hook, ReloadSpec, Resources, Restoring, StopSignal, WorkloadSpec},
     text::Text,
@@ -22,7 +23,7 @@ use holdfast_guard::{
     spec::{GuardSpec, Step, Steps},
 };
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     net::SocketAddr,
     path::{Path, PathBuf},
     time::Duration,
@@ -43,8 +44,7 @@ pub struct DriverHost {
     pub names: Option<(String, SocketAddr)>,
     /// Files of the workload were just replaced, so a unit that runs already has old ones.
     pub has_new_files: bool,
-    /// As in `Provision`.
-    pub reserved_subnets: BTreeSet<String>,
+    pub other_networks: OtherNetworks,
 }
 
 impl DriverHost {

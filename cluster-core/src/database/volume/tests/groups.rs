@@ -313,13 +313,18 @@ fn a_member_whose_directories_others_may_use_is_deleted_last() {
 #[test]
 fn a_leader_that_fails_on_every_host_stays_on_the_last_one() {
     let mut story = Story::group();
-    let mut hosts = Vec::new();
-    for _ in 0..6 {
-        hosts.push(story.service_node().unwrap());
+    let (mut hosts, mut waits) = (Vec::new(), 0);
+    for _ in 0..5 {
+        // The pause before the next try grows.
+        while story.service_node().is_none() {
+            story.wait();
+            waits += 1;
+            assert!(waits < 200, "{:#?}", story.play.trace);
+        }
+        hosts.extend(story.service_node());
         story.play.report(SERVICE, 0, Report::GaveUp { exit: Exit::Code(1), detail: Text::default() });
-        story.wait();
     }
-    assert_eq!(hosts, [N2, N3, N1, N1, N1, N1], "{:#?}", story.play.trace);
+    assert_eq!(hosts, [N2, N3, N1, N1, N1], "{:#?}", story.play.trace);
 }
 
 #[test]

@@ -55,7 +55,19 @@ pub async fn complete(
         }
         if network.external {
             let known = before.filter(|before| before.external && before.name == *name).cloned();
-            let Some(found) = examine(client, name, node, &neighbours).await?.or(known) else {
+            // Each host's engine chooses another subnet, which is no change of the project.
+            let is_news = |found: &Network| {
+                known.as_ref().is_none_or(|known| {
+                    let ipam = if translation.project.has_fixed_address_in(&key) {
+                        known.ipam.clone()
+                    } else {
+                        Default::default()
+                    };
+                    !Network { ipam, ..known.clone() }.is_fulfilled_by(found)
+                })
+            };
+            let Some(found) = examine(client, name, node, &neighbours).await?.filter(is_news).or(known)
+            else {
                 translation.refusals.push(format!(
                     "the external network {name} doesn't exist on {node}; create it there first"
                 ));

@@ -1,13 +1,15 @@
 //! Adds what the ledger must know of a project to its workload.
 
-use cluster_core::ledger::{
-    ComposeSource, ComposeSpec, Driver, FileSource, FileSpec, PortProtocol, WorkloadSpec,
+use cluster_core::{
+    ledger::{ComposeSource, ComposeSpec, Driver, FileSource, FileSpec, PortProtocol, WorkloadSpec},
+    limits::VALUE_BYTES,
 };
 use holdfast_compose::{
     networks::Network,
     project::{Installation, Project},
     translate::Translation,
 };
+use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
@@ -39,6 +41,7 @@ pub fn complete(
     let created = project.named_networks().into_values().filter(Network::is_created_by_holdfast);
     let networks = created.map(|network| network.name).collect();
     let bound_ports = if project.as_compose { bound_ports(&project, &spec) } else { Vec::new() };
+    let network_settings = network_settings(&project);
     let subnets = project.fixed_subnets().into_iter().collect();
     let lenders: BTreeSet<String> = project.loans.into_values().map(|loan| loan.lender).collect();
     spec.driver = Driver::Compose(Box::new(ComposeSpec {
@@ -50,10 +53,19 @@ pub fn complete(
         as_compose: project.as_compose,
         bound_ports,
         subnets,
+        network_settings,
         lenders: lenders.into_iter().collect(),
         ..ComposeSpec::default()
     }));
     spec
+}
+
+/// A project that joins a network with very long settings keeps to its own record of them.
+fn network_settings(project: &Project) -> BTreeMap<String, String> {
+    let own = project.named_networks().into_iter().filter(|(_, network)| !network.external);
+    let settings = own
+        .map(|(key, network)| (network.name.clone(), json!(project.with_labels(key, network)).to_string()));
+    settings.filter(|(_, text)| text.len() <= VALUE_BYTES).collect()
 }
 
 /// The ledger has one port for a number. So one wildcard with that number, for TCP or UDP, takes all addresses.
@@ -82,7 +94,7 @@ mod tests {
     use super::*;
     use cluster_core::ledger::Kind;
     use holdfast_compose::project::Service;
-    use serde_json::{from_value, json};
+    use serde_json::from_value;
 
     #[test]
     fn a_port_is_bound_only_if_none_of_its_uses_is_a_wildcard() {
