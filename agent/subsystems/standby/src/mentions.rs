@@ -24,11 +24,22 @@ const EXTENSIONS: &str = "crt jks key p12 pem so";
 /// Skips comments and files that aren't text.
 pub fn paths_in(content: &[u8]) -> Vec<PathBuf> {
     let lines = str::from_utf8(content).unwrap_or_default().lines();
-    let settings = lines.filter_map(|line| line.split(['#', ';']).next());
+    // A semicolon also ends a directive, which another one may follow.
+    let lines = lines.filter(|line| !line.trim_start().starts_with(';'));
+    let settings = lines.filter_map(|line| line.split('#').next());
     let words =
-        settings.flat_map(|line| line.split([' ', '\t', '"', '\'', '=', ':', ',', '<', '>', '(', ')']));
+        settings.flat_map(|line| line.split([' ', '\t', '"', '\'', '=', ':', ';', ',', '<', '>', '(', ')']));
     let paths: BTreeSet<&Path> = words.filter_map(needed_path).collect();
     paths.into_iter().take(PATHS_MAX).map(Path::to_owned).collect()
+}
+
+/// Whether a service that names this file would hardly start without it. Packages name a test certificate that is rarely used.
+pub fn is_essential(path: &Path) -> bool {
+    let is_listed = path
+        .extension()
+        .and_then(|extension| extension.to_str())
+        .is_some_and(|extension| lists(EXTENSIONS, extension));
+    is_listed && !path.to_string_lossy().contains("snakeoil")
 }
 
 fn needed_path(word: &str) -> Option<&Path> {
@@ -99,7 +110,7 @@ mod tests {
     #[test]
     fn inputs_and_log_directories_are_found() {
         let content =
-            b"certificate /etc/ssl/shop.pem; # /etc/old\nkey=\"/srv/shop.key\"\nlog /var/log/shop/a.log;\n\
+            b"listen 443; certificate /etc/ssl/shop.pem; # /etc/old\n ;/etc/older\nkey=\"/srv/shop.key\"\nlog /var/log/shop/a.log;\n\
                         include /etc/shop/*;\ndata /var/lib/shop\nurl https://example.com/a.pem\n";
         assert_eq!(
             paths_in(content),

@@ -5,6 +5,7 @@
 
 use crate::{
     files::{Listing, Managed},
+    mentions::is_essential,
     setup::named,
     survey::modules_in,
 };
@@ -28,18 +29,24 @@ const PROCESSES_MAX: usize = 2;
 pub struct MovingConfiguration {
     /// Without checksums, so that a change of content isn't published.
     listing: Listing,
-    /// The files of the host that its links lead to, and the modules that it has the service load.
+    /// The files of the host that its links lead to, the certificates that it names, and the modules that the service has loaded.
     needs: BTreeSet<PathBuf>,
 }
 
 impl MovingConfiguration {
     /// For the running host.
-    pub fn find(mut listing: Listing, processes: impl FnOnce() -> Vec<u32>, managed: &Managed) -> Self {
+    pub fn find(
+        mut listing: Listing,
+        mentions: &BTreeSet<&PathBuf>,
+        processes: impl FnOnce() -> Vec<u32>,
+        managed: &Managed,
+    ) -> Self {
         if listing.files.is_empty() {
             return Self::default();
         }
         let mut needs: BTreeSet<PathBuf> =
             listing.files.keys().filter_map(|path| fs::canonicalize(path).ok()).collect();
+        needs.extend(mentions.iter().copied().filter(|path| is_essential(path)).cloned());
         for pid in BTreeSet::from_iter(processes()).into_iter().take(PROCESSES_MAX) {
             needs.extend(modules_in(&fs::read_to_string(format!("/proc/{pid}/maps")).unwrap_or_default()));
         }
@@ -87,7 +94,7 @@ mod tests {
             )
         };
         let managed = Managed::from_iter([configuration.clone()]);
-        let moving = MovingConfiguration::find(list(), Vec::new, &managed);
+        let moving = MovingConfiguration::find(list(), &BTreeSet::new(), Vec::new, &managed);
         assert_eq!(moving.missing_file(&managed), None);
         assert_eq!(moving.files_left_behind(&list(), WallTime(0)), None);
 

@@ -199,10 +199,10 @@ impl Record {
             if !spec.driver.capabilities().uses_containers {
                 own.mentions =
                     Mentions::find(&facts.checksums.mentions(), &own.configuration, managed, &access);
-                own.moving =
-                    MovingConfiguration::find(in_volume, || processes().unwrap_or_default(), managed);
                 let mut paths = facts.checksums_in_volume.mentions();
                 paths.retain(|path| !managed.covers(path));
+                own.moving =
+                    MovingConfiguration::find(in_volume, &paths, || processes().unwrap_or_default(), managed);
                 own.mentions_in_volume = Mentions::find(&paths, &own.configuration, managed, &access);
             }
             own.network = listeners.network().to_owned();
