@@ -26,6 +26,8 @@ pub struct Host {
 #[derive(Debug, Default)]
 pub struct Usage {
     pub processes: usize,
+    /// A unit may start them through a shell.
+    pub programs: BTreeSet<PathBuf>,
     /// Without root.
     pub users: BTreeSet<u32>,
     pub written: BTreeSet<PathBuf>,
@@ -72,6 +74,7 @@ impl Host {
             usage.processes += 1;
             usage.users.extend(user_of(process).filter(|user| *user != 0));
             let on_host = paths_on_host(process);
+            usage.programs.extend(fs::read_link(process.join("exe")).map(&on_host));
             usage.working_directories.extend(fs::read_link(process.join("cwd")).map(&on_host));
             let maps = fs::read_to_string(process.join("maps")).unwrap_or_default();
             usage.modules.extend(modules_in(&maps).into_iter().map(&on_host));

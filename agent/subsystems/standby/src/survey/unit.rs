@@ -54,8 +54,9 @@ impl Unit {
         let mut configuration = service.configuration();
         let installed = packages.of(service.packaged_files()).await;
         configuration.extend(unit.add_packages(installed));
-        let modules = unit.usage.modules.iter().map(|module| vec![module.clone()]).collect();
-        unit.packages.extend(packages.of(modules).await.unwrap_or_default().packages.into_keys());
+        let loaded =
+            unit.usage.modules.iter().chain(&unit.usage.programs).map(|file| vec![file.clone()]).collect();
+        unit.packages.extend(packages.of(loaded).await.unwrap_or_default().packages.into_keys());
 
         // A configuration may name an application, whose package has more configuration.
         let mut known = BTreeSet::new();
@@ -87,7 +88,11 @@ impl Unit {
 
     fn new(service: &Service, usage: Usage) -> Self {
         let definition = &service.definition;
-        let programs = || definition.programs.iter().filter_map(|program| program.rsplit('/').next());
+        let programs = || {
+            let all =
+                definition.programs.iter().map(Path::new).chain(usage.programs.iter().map(PathBuf::as_path));
+            all.filter_map(|program| program.file_name()?.to_str())
+        };
         let check = CHECKS.into_iter().find(|(server, client)| {
             programs().any(|program| program == *server) && Path::new(client).exists()
         });
