@@ -85,7 +85,7 @@ impl GiveBack {
         addresses: &[IpAddr],
     ) -> Result<Self, Error> {
         let program = Program::find()?;
-        provide_external_volumes(&docker, request, &program, &project).await?;
+        provide_external_volumes(docker, request, &program, &project).await?;
         run(request.command(&program), &["create", "--force-recreate", "--no-build", "--pull=never"]).await?;
         let mut found = BTreeMap::new();
         // The containers of services that the files no longer have are still there.
