@@ -71,6 +71,8 @@ pub(crate) struct Follower {
     job: Option<(OwnedObjectPath, Option<String>)>,
     /// Another program's job for the unit has succeeded since the unit was last seen running.
     has_foreign_job_succeeded: bool,
+    /// The unit is the service of a timer that is a workload, and that timer stays active.
+    pub(crate) keeps_triggers: bool,
 }
 
 impl Follower {
@@ -81,6 +83,7 @@ impl Follower {
             link: None,
             job: None,
             has_foreign_job_succeeded: false,
+            keeps_triggers: false,
         };
         follower.link().await?;
         Ok(follower)
@@ -119,6 +122,9 @@ impl Follower {
 
     /// An error is only reported: the unit's start is refused in any case, and the agent tries again.
     pub(crate) async fn suspend_triggers(&mut self) {
+        if self.keeps_triggers {
+            return;
+        }
         let unit = self.unit.clone();
         let suspended = async { triggers::suspend(self.manager().await?, &unit).await };
         if let Err(error) = suspended.await {

@@ -88,6 +88,7 @@ async fn keep_active(
 
 async fn stop_run(of_service: &Settings, granted: &Granted) -> Result<(), SystemdError> {
     let mut service = Follower::connect(&of_service.unit, of_service.bus.as_deref()).await?;
+    service.keeps_triggers = true;
     if !service.try_state().await?.has_ended() {
         let known = service.stop_settings().await?;
         stop_unit(of_service, granted, &mut service, &known).await?;
