@@ -128,8 +128,12 @@ impl<'l> Site<'l> {
         let mut answers = self.apply()?;
         let mut run = Run::new("adopted while it writes");
         let host = self.await_whole(0)?;
-        let policy =
-            ["inspect", "--format", "{{.State.Running}} {{.HostConfig.RestartPolicy.Name}}", "shop-db-1"];
+        let policy = [
+            "inspect",
+            "--format",
+            "{{.State.Running}} {{.HostConfig.RestartPolicy.Name}}",
+            "shop-db-1.before-holdfast",
+        ];
         let original = self.engines[0].docker(&policy)?;
         run.check(host == 0 && original.trim() == "false no", || {
             format!("on host {host}; original: {original}")
