@@ -124,3 +124,31 @@ fn a_primary_that_is_lost_in_maintenance_names_the_command_that_ends_it() {
     story.0.ok(Body::MaintenanceEnded { workload: Some("db".into()), expired: None });
     assert!(!story.trouble(Kind::Down).contains("maintenance"));
 }
+
+#[test]
+fn a_lease_that_ran_out_on_a_dead_host_is_no_loss_of_the_majority() {
+    for was_declared_dead in [false, true] {
+        let (mut story, mut rules) = (Story::whole(|_| ()), Rules::default());
+        story.0.now_ms += 60_000;
+        let ended_at = Some(WallTime(story.0.now_ms));
+        if was_declared_dead {
+            story.0.declare_dead("n3");
+            story.0.open_failure(Subject::Node(id("n3")));
+        }
+        story.0.now_ms += 60_000;
+        if was_declared_dead {
+            story.returns("n3");
+        }
+        let (exit, detail) = (Exit::Code(1), Text::default());
+        let ended =
+            Report::Restarting { exit, restart_in_ms: 0, restarts: 1, detail, lease_ended: true, ended_at };
+        story.0.ok(story.0.instance_report("db", Story::index("n3"), ended));
+        raised(&story, &mut rules, 0);
+        let found = raised(&story, &mut rules, 6_000);
+        assert_eq!(
+            found.iter().any(|alert| alert.starts_with("QuorumLost")),
+            !was_declared_dead,
+            "{found:?}"
+        );
+    }
+}

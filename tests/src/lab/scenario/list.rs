@@ -218,6 +218,16 @@ pub const ALL: &[Scenario] = &[
         run: workloads::compose::run,
     },
     Scenario {
+        name: "compose-group",
+        about: "two running projects share a network and a volume, and lose their host: one always finds the other's files",
+        short: 1,
+        usual: 3,
+        load: Load::Heavy,
+        namespaces: true,
+        peer: Some("docker-compose"),
+        run: workloads::compose_group::run,
+    },
+    Scenario {
         name: "database",
         about: "a database loses its primary, its standby or the network, or is switched: how long writes pause",
         short: 1,

@@ -1,6 +1,7 @@
 //! Services, jobs and containers, with their data and addresses.
 
 pub(super) mod compose;
+pub(super) mod compose_group;
 pub(super) mod containers;
 pub(super) mod data;
 pub(super) mod hung;
