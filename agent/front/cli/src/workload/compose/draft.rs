@@ -137,6 +137,9 @@ impl Draft {
         if let Some((volume, from)) = spec.storage.volume_mut().zip(args.from.clone()) {
             volume.from = Some(from);
         }
+        if let Some(partner) = &args.with {
+            spec.placement.with = Some(partner.clone()).filter(|name| !name.is_empty());
+        }
         if !args.ignore.is_empty() {
             spec.ignored_paths.clone_from(&args.ignore);
         }

@@ -48,6 +48,9 @@ pub struct ComposeArgs {
     /// How many hosts keep its data (default: 3, or 2 in a smaller cluster)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(2..=5))]
     pub copies: Option<u32>,
+    /// The workload on whose host the project runs (placement.with); an empty name ends that
+    #[arg(long, value_name = "NAME")]
+    pub with: Option<String>,
     /// The node whose containers and volumes are adopted (default: this host)
     #[arg(long, value_name = "NODE")]
     pub from: Option<String>,
