@@ -5,6 +5,7 @@ use super::{Evaluation, is_built_in};
 use crate::{
     alerting::text,
     database::Database,
+    ids::NodeId,
     ledger::{EventType, Failure, LEADERLESS_FROM, LeaderlessSpan, Ledger, Method, Subject},
     time::WallTime,
 };
@@ -89,7 +90,7 @@ fn timed_stops(ledger: &Ledger) -> Vec<Stop<'_>> {
         matches!(failure.subject, Subject::Workload(..))
             && failure.method == Method::Lease
             && failure.caused_by.is_none()
-            && !is_of_dead_host(ledger, failure)
+            && !host_of(ledger, failure).is_some_and(|host| was_dead(ledger, host, failure.detected_at))
     };
     let killed = recent_failures(ledger)
         .filter(lease_expired)
@@ -98,24 +99,27 @@ fn timed_stops(ledger: &Ledger) -> Vec<Stop<'_>> {
     let events = ledger.events.iter().rev().take_while(|event| is_recent(ledger, event.time));
     let paused = events.filter(|event| event.kind == EventType::NodeBack).filter_map(|event| {
         let ms: u64 = event.fields.get("paused_ms")?.parse().ok()?;
-        Stop::between(&event.subject, WallTime(event.time.0.saturating_sub(ms)), event.time)
+        let began = WallTime(event.time.0.saturating_sub(ms));
+        let mut hosts =
+            ledger.nodes.iter().filter(|(_, node)| event.fields.get("node") == Some(&node.profile.name));
+        let is_of_dead_host = hosts.any(|(id, _)| was_dead(ledger, *id, began));
+        Stop::between(&event.subject, began, event.time).filter(|_| !is_of_dead_host)
     });
     killed.chain(paused).collect()
 }
 
-/// The server of a copy stays placed on a dead host, and reports the end of its lease when that host returns. The leader
-/// that declared the host dead had a majority.
-fn is_of_dead_host(ledger: &Ledger, failure: &Failure) -> bool {
-    let Subject::Workload(name, index) = &failure.subject else { return false };
-    let Some(placement) = ledger.slot(name, *index).and_then(|slot| slot.placement.as_ref()) else {
-        return false;
-    };
-    ledger.failures.values().filter(|of_host| of_host.subject == Subject::Node(placement.node)).any(
-        |of_host| {
-            Duration::from_millis(of_host.declared_at.since_ms(failure.detected_at)) < LEADERLESS_FROM
-                && of_host.recovered_at.or(of_host.closed_at).is_none_or(|ended| ended >= failure.detected_at)
-        },
-    )
+fn host_of(ledger: &Ledger, failure: &Failure) -> Option<NodeId> {
+    let Subject::Workload(name, index) = &failure.subject else { return None };
+    Some(ledger.slot(name, *index)?.placement.as_ref()?.node)
+}
+
+/// Whether a leader had declared this host dead when a stop began there, and so had a majority. The server of a copy stays
+/// placed on a dead host, and reports its stop when that host returns.
+fn was_dead(ledger: &Ledger, host: NodeId, began: WallTime) -> bool {
+    ledger.failures.values().filter(|failure| failure.subject == Subject::Node(host)).any(|failure| {
+        Duration::from_millis(failure.declared_at.since_ms(began)) < LEADERLESS_FROM
+            && failure.recovered_at.or(failure.closed_at).is_none_or(|ended| ended >= began)
+    })
 }
 
 /// The singletons, databases and volumes that failed with the majority. Their hosts may have been off, too.

@@ -127,7 +127,7 @@ fn a_primary_that_is_lost_in_maintenance_names_the_command_that_ends_it() {
 
 #[test]
 fn a_lease_that_ran_out_on_a_dead_host_is_no_loss_of_the_majority() {
-    for was_declared_dead in [false, true] {
+    for (was_declared_dead, was_paused) in [(false, false), (false, true), (true, false), (true, true)] {
         let (mut story, mut rules) = (Story::whole(|_| ()), Rules::default());
         story.0.now_ms += 60_000;
         let ended_at = Some(WallTime(story.0.now_ms));
@@ -142,7 +142,8 @@ fn a_lease_that_ran_out_on_a_dead_host_is_no_loss_of_the_majority() {
         let (exit, detail) = (Exit::Code(1), Text::default());
         let ended =
             Report::Restarting { exit, restart_in_ms: 0, restarts: 1, detail, lease_ended: true, ended_at };
-        story.0.ok(story.0.instance_report("db", Story::index("n3"), ended));
+        let report = if was_paused { Report::Paused { ms: 60_000 } } else { ended };
+        story.0.ok(story.0.instance_report("db", Story::index("n3"), report));
         raised(&story, &mut rules, 0);
         let found = raised(&story, &mut rules, 6_000);
         assert_eq!(
