@@ -114,3 +114,9 @@ pub async fn release(docker: &Docker, workload: &str) -> Result<(), Error> {
     }
     Ok(())
 }
+
+/// Whether all containers of the workload have the names that they were created with, as after `release`.
+pub async fn are_released(docker: &Docker, workload: &str) -> Result<bool, Error> {
+    let own = discard::containers(docker, &[format!("{WORKLOAD_LABEL}={workload}")]).await?;
+    Ok(own.iter().all(|container| unique_name(container).is_none_or(|unique| unique == name_of(container))))
+}

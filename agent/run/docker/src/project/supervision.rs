@@ -180,7 +180,12 @@ impl Supervision {
             && !self.provider.has_namesake()
         {
             self.stray_watch = (JoinSet::new(), plan);
-            self.stray_watch.0.spawn(strays::keep_out(self.containers().docker.clone(), self.plan.clone()));
+            let workload = self.provider.settings.workload.clone();
+            self.stray_watch.0.spawn(strays::keep_out(
+                self.containers().docker.clone(),
+                self.plan.clone(),
+                workload,
+            ));
         }
     }
 

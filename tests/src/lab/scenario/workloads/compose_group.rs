@@ -101,21 +101,20 @@ impl Server<'_> {
         Ok(run)
     }
 
-    /// What a repeated `docker compose up` starts on the original.
+    /// What a repeated `docker compose up` creates on the original.
     fn stray_service(&mut self) -> Result<Run, LabError> {
         let engine = &self.engines[0];
         let labels = "--label=com.docker.compose.project=site --label=com.docker.compose.oneoff=False";
-        let command = format!(
-            "run --detach --name=stray --network=front --network-alias=web {labels} lab/box:1 sleep 1000"
-        );
+        let command =
+            format!("create --name=stray --network=front --network-alias=web {labels} lab/box:1 sleep 1000");
         engine.docker(&Vec::from_iter(command.split(' ')))?;
         wait_until("the stray container to leave the network", SETTLES, || {
-            let format = "--format={{.State.Running}} {{len .NetworkSettings.Networks}}";
+            let format = "--format={{len .NetworkSettings.Networks}}";
             let state = engine.docker(&["inspect", format, "stray"]).map_err(|error| error.to_string())?;
-            if state.trim() == "true 0" { Ok(()) } else { Err(state) }
+            if state.trim() == "0" { Ok(()) } else { Err(state) }
         })?;
         engine.docker(&["rm", "--force", "stray"])?;
-        let mut run = Run::new("a stray service starts");
+        let mut run = Run::new("a stray service is created");
         self.check_files(&mut run, 0)?;
         Ok(run)
     }
