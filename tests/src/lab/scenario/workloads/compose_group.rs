@@ -55,6 +55,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
         lab.give_disks()?;
         let engines = Engine::start_on_all(lab)?;
         lab.found()?;
+        lab.enforce_roles(0)?;
         let mut server = Server { lab, engines, written: 0 };
         report.add(server.adopted()?);
         report.add(server.stray_service()?);
