@@ -11,7 +11,10 @@ use crate::{
     limits::RELATIONS_MAX,
     text::{Text, catalogue::relations},
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 impl WorkloadSpec {
     #[must_use]
@@ -76,8 +79,32 @@ impl<'l> Planned<'l> {
                 relations::CANNOT_BORROW.with(&[&spec.name, lender])
             })?;
         }
+        self.check_lent_directories(spec)?;
         let gives_back = !spec.storage.has_volume() && Volume::of_service(self.ledger, &spec.name).is_some();
         if gives_back { self.check_no_borrower(&spec.name) } else { Ok(()) }
+    }
+
+    /// A give-back would leave out a directory that its lender no longer mounts.
+    fn check_lent_directories(&self, spec: &WorkloadSpec) -> Checked {
+        let Some(present) = self.ledger.workloads.get(&spec.name).filter(|_| spec.runs_as_compose()) else {
+            return Ok(());
+        };
+        let mounts = |lender: &WorkloadSpec, path: &str| {
+            let places = lender.compose().into_iter().flat_map(|project| project.directories.values());
+            let data = Path::new(lender.data_directory().unwrap_or_default());
+            places
+                .map(|place| data.join(place))
+                .any(|live| live.starts_with(data) && Path::new(path).starts_with(live))
+        };
+        for borrower in Volume::all(self.ledger).filter_map(|volume| self.get(volume.service_name)) {
+            let directories = borrower.compose().into_iter().flat_map(|project| &project.directories);
+            for (source, path) in directories.filter(|_| borrower.lenders().contains(&spec.name)) {
+                ensure(mounts(spec, path) || !mounts(&present.spec, path), || {
+                    relations::LOAN_DROPPED.with(&[&borrower.name, source, &spec.name])
+                })?;
+            }
+        }
+        Ok(())
     }
 
     fn check_no_borrower(&self, lender: &str) -> Checked {

@@ -23,6 +23,10 @@ pub enum Error {
     },
     HostPathMissing(String),
     HostPathNotCopied(String),
+    LenderGivenBack {
+        lender: String,
+        node: String,
+    },
     LoanMissing {
         path: String,
         lender: String,
@@ -59,6 +63,7 @@ impl ToText for Error {
             Self::File(error) => error.to_string().into(),
             Self::Format { what, why } => compose::UNREADABLE.with(&[what, why]),
             Self::HostPathMissing(path) => compose::HOST_PATH_MISSING.with(&[path]),
+            Self::LenderGivenBack { lender, node } => relations::LENDER_GIVEN_BACK.with(&[lender, node]),
             Self::LoanMissing { path, lender } => relations::LOAN_MISSING.with(&[path, lender]),
             Self::HostPathNotCopied(path) => files::HOST_PATH_NOT_COPIED.with(&[path]),
             Self::DataElsewhere { source_name, node, workload } => {

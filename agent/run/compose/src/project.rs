@@ -85,9 +85,26 @@ pub struct Project {
 pub struct Loan {
     pub lender: String,
     pub source: Source,
+    /// The lender's `data.path`.
+    pub data: PathBuf,
     /// What the lender provides. `path` is that, or lies in it.
     pub root: PathBuf,
     pub path: PathBuf,
+}
+
+impl Loan {
+    /// The source that the lender has copied in, and would give back. `None` if the project mounts live files by their path.
+    #[must_use]
+    pub fn original(&self) -> Option<Source> {
+        let depth = self.path.strip_prefix(&self.root).ok()?.iter().count();
+        match &self.source {
+            Source::Path(path) if Path::new(path) == self.path => None,
+            Source::Path(path) => {
+                Some(Source::Path(Path::new(path).ancestors().nth(depth)?.display().to_string()))
+            }
+            Source::Volume(_) => Some(self.source.clone()),
+        }
+    }
 }
 
 /// The `driver_opts` of a volume with the driver `local`.

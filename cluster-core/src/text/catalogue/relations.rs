@@ -29,4 +29,6 @@ templates! {
     4921 PORT_ON_ADDRESS "service {0} publishes a port on {1}, which the host doesn't keep; remove that address from `ports`"
     4922 HAS_FOLLOWERS "{0} may use the directories of {1}, and would get this host's older files; stop, delete or change \
         them first"
+    4923 LENDER_GIVEN_BACK "{0} was given back on {1}, so its data is outdated; give this project back, too"
+    4924 LOAN_DROPPED "the project {0} gets {1} from the data of {2}; keep a mount of it, or first remove it there"
 }

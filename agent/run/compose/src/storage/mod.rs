@@ -109,17 +109,21 @@ pub struct Storage {
     edit_copies: BTreeMap<PathBuf, PathBuf>,
 }
 
+fn read_record(root: &Path) -> Result<Record, Error> {
+    let path = root.join(RECORD);
+    match if_exists(fs::read(&path)).at("read", &path)? {
+        Some(bytes) => decode_versioned(&path.display().to_string(), &bytes, VERSION),
+        None => Ok(Record { version: VERSION, ..Record::default() }),
+    }
+}
+
 impl Storage {
     pub fn open(root: &Path) -> Result<Self, Error> {
         // As below the engine's own directory, users of the host get at no file.
         fs::create_dir_all(root).at("create", root)?;
         fs::set_permissions(root, Permissions::from_mode(0o700)).at("protect", root)?;
         let root = root.canonicalize().at("read", root)?;
-        let path = root.join(RECORD);
-        let record = match if_exists(fs::read(&path)).at("read", &path)? {
-            Some(bytes) => decode_versioned(&path.display().to_string(), &bytes, VERSION)?,
-            None => Record { version: VERSION, ..Record::default() },
-        };
+        let record = read_record(&root)?;
         Ok(Self { root, saved: record.clone(), record, edit_copies: BTreeMap::new() })
     }
 
@@ -165,6 +169,11 @@ impl Storage {
         }
         for path in project.created_paths.iter().map(Path::new).filter(|path| !path.exists()) {
             fs::create_dir_all(path).at("create", path)?;
+        }
+        for loan in project.loans.values().filter(|loan| loan.data.join(RECORD).exists()) {
+            if let Adoption::GivenBack { node, .. } = read_record(&loan.data)?.adoption {
+                return Err(Error::LenderGivenBack { lender: loan.lender.clone(), node });
+            }
         }
         for loan in project.loans.values().filter(|loan| !loan.path.exists()) {
             // An empty directory would be in the way of the files that the lender has yet to copy in.

@@ -14,6 +14,8 @@ use std::path::{Path, PathBuf};
 pub struct Offer {
     pub lender: String,
     pub source: Source,
+    /// The lender's `data.path`.
+    pub data: PathBuf,
     /// Where the live files are on the lender's host.
     pub root: PathBuf,
 }
@@ -27,6 +29,7 @@ impl Offer {
         Some(Loan {
             lender: self.lender.clone(),
             source: source.clone(),
+            data: self.data.clone(),
             root: self.root.clone(),
             path: self.root.join(rest).components().collect(),
         })

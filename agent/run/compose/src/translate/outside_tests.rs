@@ -131,7 +131,12 @@ fn a_large_project_is_described_in_a_few_lines() {
 
 #[test]
 fn what_another_workload_replicates_is_mounted_from_its_data() {
-    let offer = |source, root: &str| Offer { lender: "wiki".into(), source, root: root.into() };
+    let offer = |source, root: &str| Offer {
+        lender: "wiki".into(),
+        source,
+        data: "/data/wiki".into(),
+        root: root.into(),
+    };
     let offers = vec![
         offer(Source::Path("/srv/files".into()), "/data/wiki/host/srv/files"),
         offer(Source::Volume("v".into()), "/data/wiki/volumes/media"),
@@ -145,6 +150,9 @@ fn what_another_workload_replicates_is_mounted_from_its_data() {
         Vec::from_iter(passed.map(|mount| (text(&mount["source"]), mount["read_only"] == true))),
         [("/data/wiki/host/srv/files/public", true), ("/data/wiki/volumes/media", false)]
     );
+
+    let originals = Vec::from_iter(first.loans.values().filter_map(Loan::original));
+    assert_eq!(originals, Vec::from_iter(offers.iter().map(|offer| offer.source.clone())));
 
     let without_lender = Options { loans: first.loans.clone(), ..after(&first) };
     assert_eq!(with_mounts(&mounts, &without_lender).project.services, first.services);

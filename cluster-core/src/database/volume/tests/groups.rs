@@ -340,3 +340,18 @@ fn a_member_in_maintenance_keeps_its_group_in_place() {
     assert_ne!(story.service_node(), Some(N2));
     story.assert_together_on(story.service_node().unwrap());
 }
+
+#[test]
+fn a_lender_keeps_the_mount_that_it_has_lent() {
+    let mounting = |mut spec: WorkloadSpec, place: &str| {
+        if let Driver::Compose(project) = &mut spec.driver {
+            project.directories.insert("files".to_owned(), place.to_owned());
+        }
+        applied(spec)
+    };
+    let mut story = Story::replicated();
+    story.order(mounting(project("site", true, &[]), "volumes/files"));
+    story.order(mounting(borrower("proxy", "site"), "/srv/site/volumes/files/public"));
+    assert!(story.refusal(applied(project("site", true, &[]))).has(relations::LOAN_DROPPED));
+    story.order(mounting(project("site", true, &["front"]), "volumes/files"));
+}

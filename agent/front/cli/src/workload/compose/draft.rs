@@ -238,7 +238,6 @@ impl Draft {
         let origin = imports::origin(&translation.project, &target, &self.spec);
         loans::check_new(client, &mut translation, earlier.as_ref(), &site, data_node.or(origin.as_deref()))
             .await?;
-        loans::check_lent(&mut translation, earlier.as_ref(), &options.data_path, workloads);
         self.check_refusals(&translation, dry_run)?;
         self.plan_volume(stored.as_ref(), origin, imported_bytes);
         let (source, new_secret) = match secret.filter(|_| earlier.as_ref() == Some(&translation.project)) {

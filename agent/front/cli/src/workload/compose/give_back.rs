@@ -46,6 +46,7 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
     request.name = Some(project.name.clone());
     loans::check_give_back(client, &name, spec.lenders()).await?;
     let node = check_host(client, &workload).await?;
+    loans::check_returned(client, &node, &project.loans).await?;
     let unchanged = |error: &dyn std::fmt::Display| {
         CliError::Failed(format!("{shown} wasn't given back: {}", clean(&error.to_string())))
     };

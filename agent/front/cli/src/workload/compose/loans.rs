@@ -1,14 +1,20 @@
 //! Finds the directories that a project can borrow from other workloads, and refuses what would break a loan.
 
 use super::{adoption::Site, stored::Stored};
-use crate::{client::CliClient, error::CliError, text::or_dash, workload};
+use crate::{
+    client::CliClient,
+    error::CliError,
+    text::{clean, or_dash},
+    workload,
+};
 use holdfast_compose::{
     config::Config,
-    project::{Project, Source, is_within},
+    image_reference,
+    project::{Loan, Project, Source},
     translate::{Offer, Translation},
 };
 use holdfast_proto::v1::{ComposeSpec, ExamineProjectRequest, SurveyedKind, WorkloadSpec};
-use std::{collections::BTreeSet, path::Path};
+use std::{collections::BTreeMap, path::Path};
 
 /// The sources in the project's own data, each with its place. A borrowed one has an absolute path instead.
 pub fn own_directories(project: &ComposeSpec) -> impl Iterator<Item = (&String, &String)> {
@@ -16,21 +22,23 @@ pub fn own_directories(project: &ComposeSpec) -> impl Iterator<Item = (&String, 
 }
 
 pub fn offers(config: &Config, name: &str, workloads: &[WorkloadSpec]) -> Vec<Offer> {
-    let services: BTreeSet<&String> =
-        config.resolved["services"].as_object().into_iter().flatten().map(|(name, _)| name).collect();
+    let services = config.resolved["services"].as_object().into_iter().flatten();
+    let images: BTreeMap<&str, Option<&str>> =
+        services.map(|(name, service)| (name.as_str(), service["image"].as_str())).collect();
     let mut offers = Vec::new();
     for other in workloads.iter().filter(|other| other.name != name) {
         let Some(data) = other.data.as_ref().filter(|data| data.copies.is_some_and(|copies| copies > 1))
         else {
             continue;
         };
-        let mut offer = |source, root| offers.push(Offer { lender: other.name.clone(), source, root });
+        let mut offer = |source, root| {
+            offers.push(Offer { lender: other.name.clone(), source, data: data.path.clone().into(), root })
+        };
         for path in data.also.iter().chain([&data.path]) {
             offer(Source::Path(path.clone()), path.into());
         }
         // A second installation from the same files must not open the first one's database.
-        let project =
-            other.compose.as_ref().filter(|project| !project.images.keys().eq(services.iter().copied()));
+        let project = other.compose.as_ref().filter(|project| !is_same_application(project, &images));
         for (source, place) in project.into_iter().flat_map(own_directories) {
             let source = if source.starts_with('/') {
                 Source::Path(source.clone())
@@ -41,6 +49,15 @@ pub fn offers(config: &Config, name: &str, workloads: &[WorkloadSpec]) -> Vec<Of
         }
     }
     offers
+}
+
+/// Whether it has the same services, with any versions of the same images. The image of a service that is built is unknown.
+fn is_same_application(project: &ComposeSpec, images: &BTreeMap<&str, Option<&str>>) -> bool {
+    project.images.len() == images.len()
+        && project.images.iter().all(|(service, theirs)| {
+            let is_same = |own: &str| image_reference(own).0 == image_reference(&theirs.name).0;
+            images.get(service.as_str()).is_some_and(|own| own.is_none_or(is_same))
+        })
 }
 
 /// Checks the loans that this version is the first to have. `host` has the project's data, or will have it first.
@@ -58,16 +75,23 @@ pub async fn check_new(
         // It may be applied by the same command.
         let Some(stored) = Stored::read(client, lender).await? else { continue };
         let origin = stored.workload.spec.as_ref().and_then(|spec| spec.data.as_ref()?.from.as_deref());
-        let is_original = Path::new(source.name()) != loan.path;
+        let is_original = loan.original().is_some();
         let other_host =
             site.source_node().filter(|node| is_original && origin.is_some_and(|origin| origin != *node));
         if let Some(node) = other_host
-            && has(client, node, source).await?
+            && kind_of(client, node, source.name()).await? != SurveyedKind::Missing
         {
             translation.refusals.push(format!(
                 "{lender} replicates {source} of {}, but {node} has one of its own; to share that of {lender}, remove it \
                  from {node}, and otherwise give it another name",
                 origin.unwrap_or_default()
+            ));
+        } else if let Some(node) = stored.data_node()
+            && kind_of(client, node, &loan.path.to_string_lossy()).await? == SurveyedKind::File
+        {
+            translation.refusals.push(format!(
+                "{source} is a single file in the data of {lender}, and this project would keep the old one when {lender} \
+                 replaces it; mount its directory in both"
             ));
         } else if let Some((host, theirs)) =
             host.zip(stored.data_node()).filter(|(host, theirs)| host != theirs)
@@ -81,34 +105,14 @@ pub async fn check_new(
     Ok(())
 }
 
-async fn has(client: &CliClient, node: &str, source: &Source) -> Result<bool, CliError> {
-    let surveyed = vec![source.name().to_owned()];
-    let found = client
-        .examine_project(ExamineProjectRequest { node: node.to_owned(), surveyed, ..Default::default() })
-        .await?;
-    Ok(found.surveyed.values().any(|found| found.kind() != SurveyedKind::Missing))
-}
-
-/// Refuses a version that no longer mounts what another project has borrowed, because `give-back` would leave that out.
-pub fn check_lent(
-    translation: &mut Translation,
-    earlier: Option<&Project>,
-    data_path: &str,
-    workloads: &[WorkloadSpec],
-) {
-    let has = |project: &Project, path: &str| {
-        project.data_paths().iter().any(|place| is_within(path, &format!("{data_path}/{place}")))
+async fn kind_of(client: &CliClient, node: &str, source: &str) -> Result<SurveyedKind, CliError> {
+    let question = ExamineProjectRequest {
+        node: node.to_owned(),
+        surveyed: vec![source.to_owned()],
+        ..Default::default()
     };
-    for other in workloads {
-        for (source, path) in other.compose.iter().flat_map(|project| &project.directories) {
-            if earlier.is_some_and(|earlier| has(earlier, path)) && !has(&translation.project, path) {
-                translation.refusals.push(format!(
-                    "the project {} gets {source} from this project's data; keep a mount of it, or first remove it there",
-                    other.name
-                ));
-            }
-        }
-    }
+    let found = client.examine_project(question).await?;
+    Ok(found.surveyed.get(source).map_or(SurveyedKind::Unspecified, |found| found.kind()))
 }
 
 /// Compose gives a project the originals, and only their lender can bring those up to date. So the lender goes first,
@@ -130,6 +134,32 @@ pub async fn check_give_back(client: &CliClient, name: &str, lenders: &[String])
             "nothing was given back, because {borrower} mounts directories of {lender}. Stop {borrower}, give {lender} back and \
              delete it, and then give {borrower} back"
         )));
+    }
+    Ok(())
+}
+
+/// Refuses to give a borrower the original of a source unless its lender has brought that up to date on this node.
+pub async fn check_returned(
+    client: &CliClient,
+    node: &str,
+    loans: &BTreeMap<String, Loan>,
+) -> Result<(), CliError> {
+    for loan in loans.values() {
+        let Some(original) = loan.original() else { continue };
+        let mut question = ExamineProjectRequest { node: node.to_owned(), ..Default::default() };
+        match &original {
+            Source::Path(path) => question.paths.push(path.clone()),
+            Source::Volume(name) => question.volumes.push(name.clone()),
+        }
+        let found = client.examine_project(question).await?;
+        let source = found.paths.get(original.name()).or_else(|| found.volumes.get(original.name()));
+        if !source.is_some_and(|source| source.given_back_by.is_some() && source.copied_to.is_none()) {
+            return Err(CliError::Failed(clean(&format!(
+                "nothing was given back, because {original} on {node} is outdated. Its newest files are in the data of {0}; \
+                 apply {0} again, and give it back on {node} first",
+                loan.lender
+            )).into_owned()));
+        }
     }
     Ok(())
 }

@@ -5,6 +5,7 @@
 
 use super::loans::own_directories;
 use holdfast_compose::{
+    listing,
     project::{Project, Source, is_within, overlap},
     translate::Translation,
 };
@@ -66,6 +67,15 @@ pub fn check(
             {
                 translation.notes.extend(sees_original(name, parent, source.name()));
             }
+        }
+        let is_own_copy =
+            |source: &&&Source| has_same_services && !is_outside(source) && they_replicate(source);
+        let separate = Vec::from_iter(replicated.iter().filter(is_own_copy).map(ToString::to_string));
+        if !separate.is_empty() {
+            translation.notes.push(format!(
+                "warning: {name} has the same services, so each of the two gets its own files for {}",
+                listing::all(&separate)
+            ));
         }
         for source in &of_host {
             if they_replicate(source) {
