@@ -5,7 +5,7 @@ use crate::lab::{
     Lab, LabError,
     engine::Engine,
     report::{Report, Run},
-    scenario::{SETTLES, in_empty_lab, of},
+    scenario::{SETTLES, ending::restart_agents, in_empty_lab, of},
     wait::wait_until,
 };
 use serde_json::Value;
@@ -62,6 +62,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
         for _ in 0..count {
             report.add(server.cut_off()?);
         }
+        report.add(server.restarted()?);
         Ok(())
     })
 }
@@ -133,6 +134,13 @@ impl Server<'_> {
         self.lab.wait_until_back(asked, &name, SETTLES)?;
         let mut run = Run::new("their host is cut off");
         self.check_files(&mut run, self.await_protection(asked)?)?;
+        Ok(run)
+    }
+
+    fn restarted(&mut self) -> Result<Run, LabError> {
+        restart_agents(self.lab)?;
+        let mut run = Run::new("all agents restart");
+        self.check_files(&mut run, self.await_protection(0)?)?;
         Ok(run)
     }
 
