@@ -22,7 +22,7 @@ templates! {
     4915 NETWORK_IN_USE "the network {0} can't be changed while the container {1} uses it; stop that project first"
     4916 CANNOT_BORROW "workload {0}: it mounts directories of {1}, which must exist; both need data.copies"
     4917 HAS_BORROWER "the project {0} mounts directories of {1}; first remove those mounts, or stop {0}"
-    4918 LOAN_MISSING "{0} doesn't exist; the workload {1} creates it when it starts"
+    4918 LOAN_MISSING "{0} isn't ready; the workload {1} fills it when it starts"
     4919 MEMBER_STAYS "{0} of its group has its data only on this host"
     4920 NEIGHBOURS_STAY "its networks also have {0}, which Holdfast doesn't run and a failover would leave behind; apply \
         their projects, too"

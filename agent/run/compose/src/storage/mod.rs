@@ -7,6 +7,7 @@ mod edits;
 mod files;
 mod imports;
 mod last_use;
+mod loans;
 pub mod originals;
 mod restored;
 mod succession;
@@ -170,22 +171,7 @@ impl Storage {
         for path in project.created_paths.iter().map(Path::new).filter(|path| !path.exists()) {
             fs::create_dir_all(path).at("create", path)?;
         }
-        for loan in project.loans.values().filter(|loan| loan.data.join(RECORD).exists()) {
-            if let Adoption::GivenBack { node, .. } = read_record(&loan.data)?.adoption {
-                return Err(Error::LenderGivenBack { lender: loan.lender.clone(), node });
-            }
-        }
-        for loan in project.loans.values().filter(|loan| !loan.path.exists()) {
-            // An empty directory would be in the way of the files that the lender has yet to copy in.
-            if !loan.root.exists() {
-                return Err(Error::LoanMissing {
-                    path: loan.root.display().to_string(),
-                    lender: loan.lender.clone(),
-                });
-            }
-            fs::create_dir_all(&loan.path).at("create", &loan.path)?;
-        }
-        Ok(())
+        project.loans.values().try_for_each(loans::provide)
     }
 
     /// Provides what these services mount. Returns those that start with an empty volume or directory.

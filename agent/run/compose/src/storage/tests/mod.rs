@@ -224,6 +224,26 @@ fn a_path_whose_content_need_not_move_is_created_on_each_host() {
 }
 
 #[test]
+fn a_directory_is_lent_only_once_its_lender_has_filled_it() {
+    let host = Host::new();
+    let plan = host.plan(&bind("./files", "/files"));
+    let mut storage = host.open();
+    let place = plan.data_paths().next().unwrap().clone();
+    let (data, root) = (storage.root().to_owned(), storage.root().join(&place));
+    let source = Source::Path("/srv/files".to_owned());
+    let loan = crate::project::Loan { lender: "site".to_owned(), source, data, path: root.join("new"), root };
+    fs::create_dir_all(&loan.root).unwrap();
+    assert!(matches!(loans::provide(&loan), Err(Error::LoanMissing { .. })));
+    storage.commit(&plan).unwrap();
+    loans::provide(&loan).unwrap();
+    assert!(loan.path.is_dir());
+
+    storage.record.copying.insert(place);
+    storage.save().unwrap();
+    assert!(matches!(loans::provide(&loan), Err(Error::LoanMissing { .. })));
+}
+
+#[test]
 fn an_empty_directory_keeps_its_mode() {
     let host = Host::new();
     let mut plan = host.plan(&bind("./files", "/files"));
