@@ -53,7 +53,11 @@ pub fn check(
         for source in replicated.iter().filter(|source| is_outside(source) || !has_same_services) {
             // With Compose's rules, a project only reads its other paths of the host, and can borrow them later.
             let of_host = theirs.host_paths.iter().filter(|_| !theirs.as_compose);
-            let mut mounted = theirs.directories.keys().chain(&theirs.volumes).chain(of_host);
+            // What they have borrowed from this workload before it was deleted is in the data that it continues with.
+            let is_borrower = theirs.lenders.iter().any(|lender| lender == workload);
+            let directories =
+                theirs.directories.iter().filter(|(_, place)| !(is_borrower && place.starts_with('/')));
+            let mut mounted = directories.map(|(known, _)| known).chain(&theirs.volumes).chain(of_host);
             if they_replicate(source) || mounted.any(|known| is_within(known, source.name())) {
                 translation.refusals.push(format!(
                     "the project {name} mounts {source}, too, and the two would get different files; {WAY_OUT}"
