@@ -30,6 +30,8 @@ pub struct OtherNetworks {
     pub fixed_subnets: BTreeSet<String>,
     /// As `ComposeSpec::network_settings`, for its external networks.
     pub settings: BTreeMap<String, String>,
+    /// Its own networks that other projects join.
+    pub joined: BTreeSet<String>,
 }
 
 /// Files in a volume move between hosts, so a host's own records don't tell what was last installed there.
@@ -83,6 +85,9 @@ impl OtherNetworks {
         let Some(own) = workload.spec.compose().filter(|project| project.as_compose) else { return found };
         for project in Volume::all(ledger).filter_map(|volume| volume.service()?.spec.compose()) {
             found.fixed_subnets.extend(project.subnets.iter().cloned());
+            found.joined.extend(
+                project.external_networks.iter().filter(|name| own.networks.contains(*name)).cloned(),
+            );
             let joined =
                 project.network_settings.iter().filter(|(name, _)| own.external_networks.contains(name));
             found.settings.extend(joined.map(|(name, settings)| (name.clone(), settings.clone())));

@@ -84,6 +84,8 @@ pub struct Site {
     pub logging: Value,
     /// The host has another installation with the project's name, whose networks the services must not join.
     pub has_namesake: bool,
+    /// Other projects look for these networks, so they keep their names in any case.
+    pub joined_networks: BTreeSet<String>,
 }
 
 /// An image that the engine has.
@@ -155,7 +157,11 @@ impl Plan {
         }
         let named = project.named_networks().into_iter();
         let named: BTreeMap<String, Network> = named
-            .filter(|(key, network)| !(site.has_namesake && project.has_default_name(key, network)))
+            .filter(|(key, network)| {
+                let is_private =
+                    project.has_default_name(key, network) && !site.joined_networks.contains(&network.name);
+                !(site.has_namesake && is_private)
+            })
             .map(|(key, network)| (key.to_owned(), network))
             .collect();
         let networks = project.networks.iter().map(|(key, definition)| {

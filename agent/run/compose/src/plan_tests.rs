@@ -111,3 +111,15 @@ fn a_project_of_format_1_is_read_whole() {
     assert!(error(br#"{"version": 3}"#).contains("a newer release"));
     assert!(!error(br#"{"version": 1, "name": ["sesame"]}"#).contains("sesame"));
 }
+
+#[test]
+fn a_namesake_renames_only_the_default_networks_that_nobody_joins() {
+    let mut version = version(Path::new("/srv/shop"), json!({ "web": { "image": "web" } }));
+    version.project.as_compose = true;
+    let name = format!("{}_default", version.project.name);
+    version.project.networks.insert("default".to_owned(), json!({ "name": name }));
+    let site = Site { has_namesake: true, ..site(Path::new("/data")) };
+    assert!(plan(version.clone(), &site).networks.is_empty());
+    let site = Site { joined_networks: [name.clone()].into(), ..site };
+    assert_eq!(plan(version, &site).networks["default"].name, name);
+}

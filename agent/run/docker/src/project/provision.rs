@@ -69,6 +69,7 @@ impl Provider {
             name_server: NameService::of_project(client).map(|_| names::SERVER),
             logging: json!({ "driver": "json-file", "options": { "max-size": LOG_FILE_SIZE, "max-file": LOG_FILES } }),
             has_namesake: false,
+            joined_networks: settings.other_networks.joined.clone(),
         };
         Ok(Self {
             containers: Containers::new(docker.clone(), client.clone()),
@@ -152,10 +153,6 @@ impl Provider {
         Ok(Arc::new(Plan::new(version, &Site { has_namesake, ..Site::clone(&self.site) }, &local)))
     }
 
-    pub(super) fn has_namesake(&self) -> bool {
-        self.has_namesake.get() == Some(&true)
-    }
-
     fn has_originals(&self, project: &Project) -> bool {
         project.original.as_ref().is_some_and(|original| original.node == self.settings.node)
     }
@@ -169,7 +166,7 @@ impl Provider {
             !original::find(self.docker(), &project.name).await?.iter().all(super::names::is_set_aside);
         if found {
             say(&format!(
-                "this host has another project named {}, so the default networks get other names",
+                "this host has another project named {}, so the default networks that no other project joins get other names",
                 project.name
             ));
         }

@@ -175,10 +175,7 @@ impl Supervision {
 
     fn watch_for_strays(&mut self) {
         let plan = Arc::downgrade(&self.plan);
-        if !self.stray_watch.1.ptr_eq(&plan)
-            && !self.plan.networks.is_empty()
-            && !self.provider.has_namesake()
-        {
+        if !self.stray_watch.1.ptr_eq(&plan) && !self.plan.networks.is_empty() {
             self.stray_watch = (JoinSet::new(), plan);
             let workload = self.provider.settings.workload.clone();
             self.stray_watch.0.spawn(strays::keep_out(
