@@ -27,6 +27,10 @@ pub enum Error {
         lender: String,
         node: String,
     },
+    FormerLoan {
+        source_name: String,
+        lender: String,
+    },
     LoanMissing {
         path: String,
         lender: String,
@@ -64,6 +68,7 @@ impl ToText for Error {
             Self::Format { what, why } => compose::UNREADABLE.with(&[what, why]),
             Self::HostPathMissing(path) => compose::HOST_PATH_MISSING.with(&[path]),
             Self::LenderGivenBack { lender, node } => relations::LENDER_GIVEN_BACK.with(&[lender, node]),
+            Self::FormerLoan { source_name, lender } => relations::FORMER_LOAN.with(&[source_name, lender]),
             Self::LoanMissing { path, lender } => relations::LOAN_MISSING.with(&[path, lender]),
             Self::HostPathNotCopied(path) => files::HOST_PATH_NOT_COPIED.with(&[path]),
             Self::DataElsewhere { source_name, node, workload } => {

@@ -31,4 +31,6 @@ templates! {
         them first"
     4923 LENDER_GIVEN_BACK "{0} was given back on {1}, so its data is outdated; give this project back, too"
     4924 LOAN_DROPPED "the project {0} gets {1} from the data of {2}; keep a mount of it, or first remove it there"
+    4925 FORMER_LOAN "{0} would be empty, because its files are in the data of {1}; delete this workload, and apply \
+        {1} first. To begin without those files, add --replace-data"
 }

@@ -20,7 +20,7 @@ pub use imports::{keep_aside, space_for};
 use crate::{
     Error,
     plan::Plan,
-    project::{Import, MountKind, Project, decode_versioned, is_within},
+    project::{Import, MountKind, Project, Source, decode_versioned, is_within},
 };
 use holdfast_mirror::{Context as _, if_exists};
 use serde::{Deserialize, Serialize};
@@ -69,6 +69,9 @@ struct Record {
     /// The edits of originals that can still be undone, by their paths in the data. Release 0.3 has carried none over.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     carried: BTreeMap<String, carry::Carried>,
+    /// The sources that the last version has borrowed, each with its lender. Release 0.3 has borrowed none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    borrowed: Vec<(Source, String)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -171,7 +174,10 @@ impl Storage {
         for path in project.created_paths.iter().map(Path::new).filter(|path| !path.exists()) {
             fs::create_dir_all(path).at("create", path)?;
         }
-        project.loans.values().try_for_each(loans::provide)
+        project
+            .loans
+            .values()
+            .try_for_each(|loan| loans::check_mounted(loan).and_then(|()| loans::provide(loan)))
     }
 
     /// Provides what these services mount. Returns those that start with an empty volume or directory.
@@ -278,6 +284,7 @@ impl Storage {
             sync(&self.root.join(path))?;
         }
         self.begin_use(plan);
+        self.note_loans(project);
         if project.original.is_some() {
             self.record.adoption = Adoption::Done { id: project.id.clone() };
         }
@@ -288,17 +295,20 @@ impl Storage {
         self.record.used.iter().any(|used| is_within(path, used))
     }
 
-    /// A service may have replaced a directory by a link to the host's files.
     fn check_inside(&self, path: &Path) -> Result<(), Error> {
-        let existing =
-            path.ancestors().find(|ancestor| fs::symlink_metadata(ancestor).is_ok()).unwrap_or(path);
-        let is_inside = existing.canonicalize().is_ok_and(|real| real.starts_with(&self.root))
-            && path.components().all(|part| part != std::path::Component::ParentDir);
-        if is_inside {
-            return Ok(());
-        }
-        Ok(Err(io::Error::other("it leads out of the project's data")).at("mount", path)?)
+        check_below(&self.root, path)
     }
+}
+
+/// A service may have replaced a directory by a link to the host's files. `root` has no symbolic links.
+fn check_below(root: &Path, path: &Path) -> Result<(), Error> {
+    let existing = path.ancestors().find(|ancestor| fs::symlink_metadata(ancestor).is_ok()).unwrap_or(path);
+    let is_inside = existing.canonicalize().is_ok_and(|real| real.starts_with(root))
+        && path.components().all(|part| part != std::path::Component::ParentDir);
+    if is_inside {
+        return Ok(());
+    }
+    Ok(Err(io::Error::other("it leads out of the project's data")).at("mount", path)?)
 }
 
 /// Makes a file or a tree durable.

@@ -70,6 +70,7 @@ impl Storage {
         if choice == Choice::Host || (is_given_back && choice.is_open()) {
             return Ok(moves);
         }
+        self.check_former_loans(project)?;
         if last_use.is_unknown() && choice.is_open() {
             self.check_paths_of_first_release(project)?;
         }

@@ -221,9 +221,16 @@ impl Draft {
         site.adopt(&mut translation, &target, &found);
         outside.examine_data_node(client, &translation, &target).await?;
         outside.check_presence(&mut translation, &options, &target, site.source_node().is_some());
-        sharing::check(&mut translation, earlier.as_ref(), &self.spec.name, workloads, &|source| {
-            outside.has(source)
-        });
+        loans::compare_care(&mut translation, &self.spec.storage, workloads);
+        let services = loans::images_of(&config);
+        sharing::check(
+            &mut translation,
+            earlier.as_ref(),
+            &self.spec.name,
+            &services,
+            workloads,
+            &|source| outside.has(source),
+        );
         let imports::Planned { bytes: imported_bytes, replaces_data, is_unproven } =
             imports::plan(&mut translation, &target, &found, &outside);
         edits::plan(client, &mut translation, &target, site.source_node(), &options.data_path).await;

@@ -7,10 +7,12 @@ use crate::{
     text::{clean, or_dash},
     workload,
 };
+use cluster_core::ledger::{Storage, SyncMode};
 use holdfast_compose::{
     config::Config,
     image_reference,
     project::{Loan, Project, Source},
+    storage::is_empty,
     translate::{Offer, Translation},
 };
 use holdfast_proto::v1::{ComposeSpec, ExamineProjectRequest, SurveyedKind, WorkloadSpec};
@@ -22,9 +24,7 @@ pub fn own_directories(project: &ComposeSpec) -> impl Iterator<Item = (&String, 
 }
 
 pub fn offers(config: &Config, name: &str, workloads: &[WorkloadSpec]) -> Vec<Offer> {
-    let services = config.resolved["services"].as_object().into_iter().flatten();
-    let images: BTreeMap<&str, Option<&str>> =
-        services.map(|(name, service)| (name.as_str(), service["image"].as_str())).collect();
+    let images = images_of(config);
     let mut offers = Vec::new();
     for other in workloads.iter().filter(|other| other.name != name) {
         let Some(data) = other.data.as_ref().filter(|data| data.copies.is_some_and(|copies| copies > 1))
@@ -51,13 +51,40 @@ pub fn offers(config: &Config, name: &str, workloads: &[WorkloadSpec]) -> Vec<Of
     offers
 }
 
+/// By the name of the service.
+pub type Images<'c> = BTreeMap<&'c str, Option<&'c str>>;
+
+pub fn images_of(config: &Config) -> Images<'_> {
+    let services = config.resolved["services"].as_object().into_iter().flatten();
+    services.map(|(name, service)| (name.as_str(), service["image"].as_str())).collect()
+}
+
 /// Whether it has the same services, with any versions of the same images. The image of a service that is built is unknown.
-fn is_same_application(project: &ComposeSpec, images: &BTreeMap<&str, Option<&str>>) -> bool {
+pub fn is_same_application(project: &ComposeSpec, images: &Images<'_>) -> bool {
     project.images.len() == images.len()
         && project.images.iter().all(|(service, theirs)| {
             let is_same = |own: &str| image_reference(own).0 == image_reference(&theirs.name).0;
             images.get(service.as_str()).is_some_and(|own| own.is_none_or(is_same))
         })
+}
+
+/// What a project borrows is synced and backed up as its lender says.
+pub fn compare_care(translation: &mut Translation, own: &Storage, workloads: &[WorkloadSpec]) {
+    let syncs_always = own.volume().is_some_and(|volume| volume.sync == SyncMode::Always);
+    for loan in translation.project.loans.values() {
+        let lender = workloads.iter().find(|other| other.name == loan.lender);
+        let Some(theirs) = lender.and_then(|lender| lender.data.as_ref()) else { continue };
+        let keys = [
+            (syncs_always && theirs.sync_ms != Some(0), "data.sync"),
+            (own.backup().is_some() && theirs.backup.is_none(), "data.backup"),
+        ];
+        for (_, key) in keys.into_iter().filter(|(is_lacking, _)| *is_lacking) {
+            let (source, lender) = (&loan.source, &loan.lender);
+            translation
+                .notes
+                .push(format!("warning: {key} doesn't cover {source}; set it for {lender}, too"));
+        }
+    }
 }
 
 /// Checks the loans that this version is the first to have. `host` has the project's data, or will have it first.
@@ -145,7 +172,10 @@ pub async fn check_returned(
     loans: &BTreeMap<String, Loan>,
 ) -> Result<(), CliError> {
     for loan in loans.values() {
-        let Some(original) = loan.original() else { continue };
+        let Some(original) = loan.original() else {
+            check_live_path(loan)?;
+            continue;
+        };
         let mut question = ExamineProjectRequest { node: node.to_owned(), ..Default::default() };
         match &original {
             Source::Path(path) => question.paths.push(path.clone()),
@@ -162,4 +192,17 @@ pub async fn check_returned(
         }
     }
     Ok(())
+}
+
+/// A give-back runs on the host of the data. Compose would create an empty directory in the place of the lender's.
+fn check_live_path(loan: &Loan) -> Result<(), CliError> {
+    if !is_empty(&loan.path).unwrap_or(true) {
+        return Ok(());
+    }
+    let (path, lender) = (loan.path.display(), &loan.lender);
+    let text = format!(
+        "nothing was given back, because {path} has no files now that {lender} doesn't provide it. Make that path a link to \
+         the directory that has them, or put them there"
+    );
+    Err(CliError::Failed(clean(&text).into_owned()))
 }

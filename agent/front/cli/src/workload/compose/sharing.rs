@@ -3,7 +3,7 @@
 //! The original of a replicated source is outdated. So a second project that mounts it, and can't borrow it (`loans`), would
 //! silently get other files.
 
-use super::loans::own_directories;
+use super::loans::{Images, is_same_application, own_directories};
 use holdfast_compose::{
     listing,
     project::{Project, Source, is_within, overlap},
@@ -18,6 +18,7 @@ pub fn check(
     translation: &mut Translation,
     earlier: Option<&Project>,
     workload: &str,
+    images: &Images<'_>,
     workloads: &[WorkloadSpec],
     is_outside: &dyn Fn(&Source) -> bool,
 ) {
@@ -49,7 +50,7 @@ pub fn check(
         let they_replicate =
             |source: &Source| own_directories(theirs).any(|(known, _)| is_within(source.name(), known));
         // A second installation from the same files has volumes and directories of its own.
-        let has_same_services = theirs.images.keys().eq(project.services.keys());
+        let has_same_services = is_same_application(theirs, images);
         for source in replicated.iter().filter(|source| is_outside(source) || !has_same_services) {
             // With Compose's rules, a project only reads its other paths of the host, and can borrow them later.
             let of_host = theirs.host_paths.iter().filter(|_| !theirs.as_compose);
@@ -72,8 +73,10 @@ pub fn check(
                 translation.notes.extend(sees_original(name, parent, source.name()));
             }
         }
+        let overlaps_theirs =
+            |source: &Source| own_directories(theirs).any(|(known, _)| overlap(source.name(), known));
         let is_own_copy =
-            |source: &&&Source| has_same_services && !is_outside(source) && they_replicate(source);
+            |source: &&&Source| has_same_services && !is_outside(source) && overlaps_theirs(source);
         let separate = Vec::from_iter(replicated.iter().filter(is_own_copy).map(ToString::to_string));
         if !separate.is_empty() {
             translation.notes.push(format!(
@@ -128,7 +131,7 @@ mod tests {
             sources: replicated.map(|source| ("place".to_owned(), source)).into_iter().collect(),
             ..Translation::default()
         };
-        check(&mut translation, earlier, "shop", &[other], &|_| true);
+        check(&mut translation, earlier, "shop", &Images::new(), &[other], &|_| true);
         translation.refusals.concat()
     }
 

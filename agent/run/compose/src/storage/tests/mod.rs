@@ -236,11 +236,25 @@ fn a_directory_is_lent_only_once_its_lender_has_filled_it() {
     assert!(matches!(loans::provide(&loan), Err(Error::LoanMissing { .. })));
     storage.commit(&plan).unwrap();
     loans::provide(&loan).unwrap();
-    assert!(loan.path.is_dir());
+    assert!(loan.path.is_dir() && loans::check_mounted(&loan).is_err());
+    std::os::unix::fs::symlink("/tmp", loan.root.join("current")).unwrap();
+    let linked = crate::project::Loan { path: loan.root.join("current"), ..loan.clone() };
+    assert!(loans::provide(&linked).unwrap_err().to_string().contains("leads out"));
 
     storage.record.copying.insert(place);
     storage.save().unwrap();
     assert!(matches!(loans::provide(&loan), Err(Error::LoanMissing { .. })));
+}
+
+#[test]
+fn a_former_borrower_does_not_begin_with_an_empty_directory() {
+    let host = Host::new();
+    let mut plan = host.plan(&volume("db", "/db"));
+    let source = Source::Volume("shared".to_owned());
+    plan.version.project.sources.insert("volumes/db".to_owned(), source.clone());
+    let mut storage = host.open();
+    storage.record.borrowed.push((source, "site".to_owned()));
+    assert!(matches!(storage.check_succession(&plan), Err(Error::FormerLoan { .. })));
 }
 
 #[test]
