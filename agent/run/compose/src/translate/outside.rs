@@ -265,6 +265,10 @@ impl Translator<'_> {
             matches!(self.options.natures.get(normal.name()), Some(Nature::Directory | Nature::Missing));
         if may_be_empty && is_directory && self.outside.sources[normal.name()].is_written {
             self.result.project.created_paths.insert(source.to_owned());
+            // Projects meet at a socket in such a directory.
+            if system::is_in_volatile(&path) {
+                self.result.shared.insert(normal.name().to_owned());
+            }
         }
     }
 

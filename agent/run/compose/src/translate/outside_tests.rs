@@ -58,7 +58,7 @@ fn only_writable_data_on_the_hosts_disks_is_replicated() {
     assert_eq!(result.project.services["web"].definition["volumes"], json!(mounts[3..]));
     assert_eq!(Vec::from_iter(&result.project.created_paths), ["/srv/cache", "/var/log/app"]);
     assert_eq!(Vec::from_iter(result.project.foreign.keys()), ["/mnt/nas"]);
-    assert_eq!(Vec::from_iter(&result.shared), ["/srv/cache", "/srv/thumbnails"]);
+    assert_eq!(Vec::from_iter(&result.shared), ["/srv/cache", "/srv/thumbnails", "/var/log/app"]);
 }
 
 #[test]

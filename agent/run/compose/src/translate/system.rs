@@ -68,6 +68,11 @@ pub(super) fn is_volatile(path: &Path) -> bool {
     VOLATILE.iter().any(|tree| path.starts_with(tree))
 }
 
+/// The same, but not one of these trees as a whole.
+pub(super) fn is_in_volatile(path: &Path) -> bool {
+    is_volatile(path) && !VOLATILE.iter().any(|tree| path == Path::new(tree))
+}
+
 /// A directory above one of the system's, such as `/` or `/var/lib`, is the system's, too. A user's `home` has data, even
 /// if it is in a volatile directory.
 pub(super) fn owns(path: &Path, home: Option<&Path>) -> bool {
