@@ -73,6 +73,8 @@ pub fn create_dir(dir: &Path) -> Result<(), StorageError> {
     // Other users may need the directories above it.
     let parents = dir.parent().map_or(Ok(()), fs::create_dir_all);
     let made = parents.and_then(|()| fs::DirBuilder::new().mode(0o700).create(dir));
+    // Another process may have been quicker.
+    let made = made.or_else(|error| if dir.is_dir() { Ok(()) } else { Err(error) });
     made.map_err(|source| StorageError::io("create the directory", dir, source))?;
     sync_parent(dir)
 }
