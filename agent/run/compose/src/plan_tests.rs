@@ -117,7 +117,10 @@ fn a_namesake_renames_only_the_default_networks_that_nobody_joins() {
     let mut version = version(Path::new("/srv/shop"), json!({ "web": { "image": "web" } }));
     version.project.as_compose = true;
     let name = format!("{}_default", version.project.name);
-    version.project.networks.insert("default".to_owned(), json!({ "name": name }));
+    version
+        .project
+        .networks
+        .insert("default".to_owned(), [("name".to_owned(), json!(name))].into_iter().collect());
     let site = Site { has_namesake: true, ..site(Path::new("/data")) };
     assert!(plan(version.clone(), &site).networks.is_empty());
     let site = Site { joined_networks: [name.clone()].into(), ..site };
