@@ -5,8 +5,9 @@
 
 use super::Volume;
 use crate::{
+    database::Database,
     ids::NodeId,
-    ledger::{Feature, Ledger, MountState, Placement, Workload},
+    ledger::{Feature, Ledger, MountState, Placement, Workload, WorkloadSpec},
     recovery::relations::lead,
 };
 use std::collections::BTreeSet;
@@ -45,7 +46,10 @@ pub(crate) fn awaited_by<'l>(ledger: &'l Ledger, workload: &'l Workload) -> Opti
         let belongs_here = followed.is_some() || volume.has_primary_on(host);
         let is_served = volume.service().is_some_and(|service| service.spec.storage.has_volume());
         let is_needed = is_lent || (belongs_here && is_served && volume.is_adopted());
-        volume.is_in_last_pass_on(host) || (is_needed && !volume.is_mounted_on(host))
+        let is_restored = volume.service_slot().is_some_and(|slot| slot.restoring.is_some());
+        volume.is_in_last_pass_on(host)
+            || (is_lent && is_restored)
+            || (is_needed && !volume.is_mounted_on(host))
     };
     usable_by(ledger, workload).find(is_awaited)?.service()
 }
@@ -71,6 +75,19 @@ impl Volume<'_> {
             && self.has_primary_on(node)
             && (report.mount != needed || self.changes_directories())
             && service.placed().all(|placement| placement.evicted.is_some())
+    }
+
+    /// A project that mounts directories of this volume, and may run.
+    pub(crate) fn active_borrower(&self) -> Option<&str> {
+        let borrows = |spec: &WorkloadSpec| spec.lenders().iter().any(|lender| lender == self.service_name);
+        let ledger = self.copies.ledger;
+        let copies = Database::all(ledger).filter_map(|copies| copies.volume());
+        let mut services = copies.filter_map(|volume| ledger.workloads.get(volume.service_name));
+        let active = services.find(|other| {
+            (other.desired() > 0 && borrows(&other.spec))
+                || other.placed().any(|placed| borrows(other.spec_of(placed)))
+        });
+        active.map(|other| other.spec.name.as_str())
     }
 
     /// Whether an instance of another workload may still use the files on this node.

@@ -3,7 +3,7 @@
 
 use super::state::{BackupStatus, DataLink, Restoring, Snapshot};
 use crate::{
-    database::Database,
+    database::{Database, volume::Volume},
     ledger::{
         Feature, Ledger, Node, Rejection, RejectionReason, Reply, Report, Slot,
         apply::{Entry, Outcome, reject},
@@ -12,7 +12,7 @@ use crate::{
     limits::{DATA_LINKS_MAX, SENTENCE_BYTES, clip},
     text::{
         Text,
-        catalogue::{events, records, rejections},
+        catalogue::{events, records, rejections, relations},
     },
     time::WallTime,
 };
@@ -55,6 +55,11 @@ impl Ledger {
     ) -> Outcome {
         if Database::named(self, name).is_some() {
             return self.database_restore_ordered(entry, name, snapshot);
+        }
+        // It would continue to write to the files that the restore replaces.
+        if let Some(borrower) = Volume::of_service(self, name).as_ref().and_then(Volume::active_borrower) {
+            let message = relations::RESTORE_WITH_BORROWER.with(&[&borrower, &name]);
+            return Err(reject(RejectionReason::Invalid, message));
         }
         self.check_room_for_restore(name)?;
         let slot = self.slot_with_data(name, index)?;

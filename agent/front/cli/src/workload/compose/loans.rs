@@ -145,13 +145,19 @@ async fn kind_of(client: &CliClient, node: &str, source: &str) -> Result<Surveye
 /// Compose gives a project the originals, and only their lender can bring those up to date. So the lender goes first,
 /// while no borrower writes.
 pub async fn check_give_back(client: &CliClient, name: &str, lenders: &[String]) -> Result<(), CliError> {
-    for other in workload::all(client).await?.into_iter().filter(|other| !other.deleted) {
+    for other in workload::all(client).await? {
         let project = other.spec.as_ref().and_then(|spec| spec.compose.as_ref());
         let borrows = project.is_some_and(|project| project.lenders.iter().any(|lender| lender == name));
-        let has_ended = other.stopped && workload::stop::has_ended(&other);
+        let has_ended = (other.stopped || other.deleted) && workload::stop::has_ended(&other);
+        if borrows && other.deleted && !has_ended {
+            let borrower = or_dash(&other.name);
+            return Err(CliError::Failed(format!(
+                "nothing was given back, because {borrower} is still stopping, and may write; try again in a few seconds"
+            )));
+        }
         let (borrower, lender) = if borrows && !has_ended {
             (other.name.as_str(), name)
-        } else if project.is_some() && lenders.contains(&other.name) {
+        } else if project.is_some() && !other.deleted && lenders.contains(&other.name) {
             (name, other.name.as_str())
         } else {
             continue;
