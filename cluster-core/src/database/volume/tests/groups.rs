@@ -360,7 +360,7 @@ fn a_lender_keeps_the_mount_that_it_has_lent() {
 fn a_lender_is_not_restored_under_its_borrower() {
     let mut story = Story::replicated();
     story.order(applied(project("site", true, &[])));
-    let restore = || Body::RestoreOrdered { workload: "site".to_owned(), index: 0, snapshot: None };
+    let restore = || Body::RestoreOrdered { name: "site".to_owned(), index: 0, snapshot: None };
     assert!(!story.refusal(restore()).has(relations::RESTORE_WITH_BORROWER));
     story.order(applied(borrower("proxy", "site")));
     assert!(story.refusal(restore()).has(relations::RESTORE_WITH_BORROWER));
