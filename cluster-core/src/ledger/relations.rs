@@ -78,10 +78,24 @@ impl<'l> Planned<'l> {
             ensure(has_volume && spec.storage.has_volume() && *lender != spec.name, || {
                 relations::CANNOT_BORROW.with(&[&spec.name, lender])
             })?;
+            // A give-back, and a new start after a deletion, need the lender before its borrower.
+            ensure(!self.borrows_from(lender, &spec.name), || {
+                relations::MUTUAL_LOAN.with(&[&spec.name, lender])
+            })?;
         }
         self.check_lent_directories(spec)?;
         let gives_back = !spec.storage.has_volume() && Volume::of_service(self.ledger, &spec.name).is_some();
         if gives_back { self.check_no_borrower(&spec.name) } else { Ok(()) }
+    }
+
+    /// Directly, or through other projects.
+    fn borrows_from(&self, borrower: &str, lender: &str) -> bool {
+        let (mut open, mut seen) = (Vec::from_iter(self.get(borrower)), BTreeSet::new());
+        while let Some(spec) = open.pop() {
+            let new = spec.lenders().iter().map(String::as_str).filter(|name| seen.insert(*name));
+            open.extend(new.filter_map(|name| self.get(name)));
+        }
+        seen.contains(lender)
     }
 
     /// A give-back would leave out a directory that its lender no longer mounts.

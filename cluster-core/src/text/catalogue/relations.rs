@@ -31,8 +31,9 @@ templates! {
         them first"
     4923 LENDER_GIVEN_BACK "{0} was given back on {1}, so its data is outdated; give this project back, too"
     4924 LOAN_DROPPED "the project {0} gets {1} from the data of {2}; keep a mount of it, or first remove it there"
-    4925 FORMER_LOAN "{0} would be empty, because its files are in the data of {1}; delete this workload, and apply \
-        {1} first. To begin without those files, add --replace-data"
+    4925 FORMER_LOAN "the newest files of {0} are in the data of {1}; delete this workload, and apply {1} \
+        first. To begin without those files, add --replace-data"
     4926 RESTORE_WITH_BORROWER "the project {0} mounts directories of {1}; run `holdfast workload stop {0}` first, and \
         start it again after the restore"
+    4927 MUTUAL_LOAN "{0} and {1} would each mount a directory of the other; keep all that they share in one of them"
 }

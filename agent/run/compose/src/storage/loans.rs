@@ -6,8 +6,8 @@ use crate::{
     project::{Loan, Project, Source, overlap, place_of},
 };
 use holdfast_common::mounts::{self, volume::is_device};
-use holdfast_mirror::Context as _;
-use std::fs;
+use holdfast_mirror::{Context as _, marks};
+use std::{fs, path::Path};
 
 /// The bare mount point of a lender that was deleted isn't replicated.
 pub(super) fn check_mounted(loan: &Loan) -> Result<(), Error> {
@@ -47,14 +47,17 @@ impl Storage {
         self.record.borrowed = project.loans.values().map(loan).collect();
     }
 
-    /// After both were deleted, a former borrower would begin with an empty directory of its own.
+    /// After both were deleted, a former borrower would begin with an empty directory of its own, or with an original that its
+    /// lender hasn't brought up to date.
     pub(super) fn check_former_loans(&self, project: &Project) -> Result<(), Error> {
-        let begins_empty = |source: &Source| {
+        let lacks_files = |source: &Source| {
+            let is_outdated = matches!(source, Source::Path(path) if Path::new(path).ancestors().any(|above| marks::copied_to(above).is_some()));
             place_of(&project.sources, source).is_some_and(|place| {
-                !self.was_used(&place) && !project.imports.keys().any(|path| overlap(path, &place))
+                !self.was_used(&place)
+                    && (is_outdated || !project.imports.keys().any(|path| overlap(path, &place)))
             })
         };
-        match self.record.borrowed.iter().find(|(source, _)| begins_empty(source)) {
+        match self.record.borrowed.iter().find(|(source, _)| lacks_files(source)) {
             Some((source, lender)) => {
                 Err(Error::FormerLoan { source_name: source.to_string(), lender: lender.clone() })
             }

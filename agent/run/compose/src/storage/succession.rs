@@ -94,6 +94,7 @@ impl Storage {
                 Some(earlier)
                     if choice == Choice::Workload && last_use.id == project.id && self.has_data(&earlier) => {
                 }
+                None if last_use.is_restored && !project.loans.is_empty() => {}
                 Some(_) | None => self.check_not_covered(former, plan)?,
             }
         }

@@ -365,3 +365,12 @@ fn a_lender_is_not_restored_under_its_borrower() {
     story.order(applied(borrower("proxy", "site")));
     assert!(story.refusal(restore()).has(relations::RESTORE_WITH_BORROWER));
 }
+
+#[test]
+fn loans_form_no_cycle() {
+    let mut story = Story::replicated();
+    for spec in [project("site", true, &[]), borrower("proxy", "site"), borrower("cache", "proxy")] {
+        story.order(applied(spec));
+    }
+    assert!(story.refusal(applied(borrower("site", "cache"))).has(relations::MUTUAL_LOAN));
+}

@@ -55,9 +55,14 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
     let give_back = GiveBack::prepare(&request, project, &name, data, &addresses)
         .await
         .map_err(|error| unchanged(&error))?;
-    if let Err(error) = give_back.copy() {
+    // A borrower may have been started during the first pass.
+    let copied = match give_back.copy() {
+        Ok(()) => loans::check_give_back(client, &name, spec.lenders()).await,
+        Err(error) => Err(unchanged(&error)),
+    };
+    if let Err(error) = copied {
         give_back.abandon().await;
-        return Err(unchanged(&error));
+        return Err(error);
     }
 
     let stopping =
