@@ -24,7 +24,7 @@ use pace::{PAUSE_MIN, Pace};
 use rustix::time::{ClockId, clock_gettime};
 use scanner::{Scanner, Service};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
     path::{Path, PathBuf},
     time::{Duration, UNIX_EPOCH},
@@ -87,14 +87,17 @@ fn reported_files(local: &LocalNode, ledger: &Ledger) -> Option<BTreeMap<String,
 
 fn services(local: &LocalNode, ledger: &Ledger) -> BTreeMap<String, Service> {
     let mut services = BTreeMap::new();
-    let mut directories = Vec::new();
+    let mut directories = BTreeSet::new();
     for (name, _, placement) in ledger.placements_on(local.identity.node) {
         let Some(workload) = ledger.workloads.get(name) else { continue };
         let running = workload.spec_of(placement);
         if running.data_directory().is_none() {
             continue;
         }
-        directories.extend(running.data_directories().map(PathBuf::from));
+        // The volume of a lender stays mounted while the lender is stopped.
+        let lenders = running.lenders().iter().filter_map(|lender| Some(&ledger.workloads.get(lender)?.spec));
+        directories
+            .extend(lenders.chain([running]).flat_map(WorkloadSpec::data_directories).map(PathBuf::from));
         if may_dump_its_data(&workload.spec) {
             continue;
         }
@@ -113,7 +116,7 @@ fn services(local: &LocalNode, ledger: &Ledger) -> BTreeMap<String, Service> {
         }
     }
     for service in services.values_mut() {
-        service.data_directories.clone_from(&directories);
+        service.data_directories = directories.iter().cloned().collect();
     }
     services
 }
