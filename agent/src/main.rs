@@ -43,7 +43,7 @@ fn main() -> ExitCode {
         holdfast_docker::project::PREPARE_COMMAND => return holdfast_docker::project::prepare(),
         // `holdfast data verify` is for users. The steps around an instance get their settings by this variable.
         "data" if std::env::var_os(holdfast_backup::VARIABLE).is_some() => {
-            return holdfast_backup::main(word(2));
+            return holdfast_backup::main(word(2), holdfast_volume::open_view);
         }
         database::COMMAND
         | database::ADOPTION_COMMAND
@@ -53,7 +53,7 @@ fn main() -> ExitCode {
             return holdfast_database::main(word(1));
         }
         holdfast_guard::guard::check::COMMAND => return holdfast_guard::guard::check::main(),
-        holdfast_volume::SERVER_COMMAND | holdfast_volume::IO_COMMAND => {
+        holdfast_volume::SERVER_COMMAND | holdfast_volume::IO_COMMAND | holdfast_volume::VIEW_COMMAND => {
             return holdfast_volume::main(word(1));
         }
         freezer::COMMAND => return freezer::main(word(2)),

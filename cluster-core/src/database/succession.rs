@@ -19,11 +19,19 @@ pub struct Held<'l> {
     pub position: u64,
     /// The position is only a lower bound.
     pub may_have_more: bool,
+    /// A volume's copy without `data` can be rolled back to this generation, if an operator accepts the loss.
+    pub undoes_to: Option<Generation>,
 }
 
 impl Held<'_> {
     fn generation(&self) -> Generation {
         self.data.map(|data| data.generation).unwrap_or_default()
+    }
+
+    /// That of the data with which it would continue as the primary. Zero: it has none.
+    #[must_use]
+    pub fn best_generation(&self) -> Generation {
+        self.undoes_to.unwrap_or_else(|| self.generation())
     }
 
     pub(super) fn progress(&self) -> (Generation, u64) {
@@ -54,6 +62,7 @@ impl<'l> Database<'l> {
                 copy: report.copy,
                 position,
                 may_have_more: report.may_have_more,
+                undoes_to: report.volume.as_ref().and_then(|volume| volume.undoes_to),
             })
         };
         let mut held: Vec<Held<'l>> = self.servers().filter_map(held).collect();
@@ -125,7 +134,7 @@ impl<'l> Database<'l> {
         let named = self.roles.consent.map(|consent| consent.to);
         let is_accepted =
             named.or_else(|| self.volume()?.best_accepted_copy()) == Some(candidate.server.node);
-        (is_accepted && self.has_data(candidate)).then_some(Loss::Accepted)
+        (is_accepted && self.has_usable_data(candidate)).then_some(Loss::Accepted)
     }
 
     /// Whether the server has data of this database, however old.
@@ -133,6 +142,12 @@ impl<'l> Database<'l> {
     pub fn has_data(&self, held: &Held<'_>) -> bool {
         let is_ours = |data: DataMark| self.roles.system.is_none_or(|system| system == data.system);
         held.data.is_some_and(is_ours) && held.generation() != Generation(0)
+    }
+
+    /// The same, if necessary after a rollback. A server reports that only for an image of its volume.
+    #[must_use]
+    pub fn has_usable_data(&self, held: &Held<'_>) -> bool {
+        self.has_data(held) || held.undoes_to.is_some()
     }
 
     fn loss_after(&self, old: &Primary, system: u64, held: &Held<'_>) -> Option<Loss> {

@@ -195,6 +195,8 @@ features! {
         SharedSubnets,
         /// The standby of a database or a volume starts again on its node while that is quarantined.
         StandbysInQuarantine,
+        /// A copy of a volume reports the age of its data, and can be rolled back to it while it catches up.
+        UndoLogs,
         /// The ledger records whether clients arrive at the owner of an address, and for how long they didn't.
         VerifiedAddresses,
     }

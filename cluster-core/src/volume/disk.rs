@@ -1,6 +1,6 @@
 //! What the image file stores beside its blocks, and the contract with the code that reads and writes that file.
 
-use super::Extent;
+use super::{Extent, SideOperation};
 use crate::ids::Generation;
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +34,23 @@ pub struct Header {
     pub oldest_accepted: Generation,
     /// Any block may be damaged, so the stamps are invalid.
     pub had_io_error: bool,
+    /// Set only while the image is inconsistent.
+    pub undo: Option<Undo>,
+}
+
+impl Header {
+    /// That of a new image.
+    #[must_use]
+    pub const fn new(content: Content) -> Self {
+        Self { content, oldest_accepted: Generation(0), had_io_error: false, undo: None }
+    }
+}
+
+/// The undo log with this id turns the image back into a consistent one of this generation. Any other log is ignored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Undo {
+    pub id: u64,
+    pub generation: Generation,
 }
 
 /// Operations may run concurrently, except where [`Operation::must_follow`] forbids it. Their results are reported in the
@@ -52,6 +69,7 @@ pub enum Operation<D> {
     SetHeader(Header),
     /// Makes all earlier operations durable, also those of an earlier process.
     Sync,
+    Side(SideOperation),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,18 +77,24 @@ pub enum Output<D> {
     Done,
     Data(D),
     Digests(Vec<Digest>),
+    /// See [`SideOperation`].
+    Abandoned,
 }
 
 impl<D> Operation<D> {
     /// Whether this operation may begin only after `earlier` has succeeded.
     pub fn must_follow(&self, earlier: &Self) -> bool {
+        let overlap = |one: &Extent, other: &Extent| one.start < other.end && other.start < one.end;
         match (self, earlier) {
+            // So the pieces of many writes are saved together.
+            (Self::Side(SideOperation::Save(..)), _) => matches!(earlier, Self::Side(_)),
+            (Self::Write(written, _), Self::Side(SideOperation::Save(_, saved))) => overlap(written, saved),
+            (Self::Read(_) | Self::Hash(_), Self::Side(SideOperation::Save(..))) => false,
+            (Self::Side(_), _) | (_, Self::Side(_)) => true,
             (Self::Sync, _) | (_, Self::Sync) | (Self::SetHeader(_), Self::SetHeader(_)) => true,
             (Self::SetStamp { region, .. }, Self::SetStamp { region: other, .. }) => region == other,
             (Self::Write(written, _), Self::Write(other, _) | Self::Read(other) | Self::Hash(other))
-            | (Self::Read(other) | Self::Hash(other), Self::Write(written, _)) => {
-                written.start < other.end && other.start < written.end
-            }
+            | (Self::Read(other) | Self::Hash(other), Self::Write(written, _)) => overlap(written, other),
             _ => false,
         }
     }

@@ -7,17 +7,20 @@ mod disk;
 mod image;
 mod layout;
 mod message;
+mod preserved;
 mod primary;
 pub mod role;
 mod server;
+pub mod side;
 mod standby;
 #[cfg(test)]
 mod tests;
 
-pub use disk::{Content, Digest, Header, Operation, Output, Stamp};
+pub use disk::{Content, Digest, Header, Operation, Output, Stamp, Undo};
 pub use layout::{Extent, Layout};
 pub use message::{CatchUpMode, CloseReason, ToPrimary, ToStandby};
 pub use server::Server;
+pub use side::{Pieces, Side, SideOperation, UndoLog};
 
 use crate::{
     ids::{Generation, NodeId},
@@ -42,6 +45,10 @@ pub struct Settings {
     pub quiet_after: Duration,
     /// Writes wait while more blocks are on their way to the standby that sets the pace. A flush counts as one block.
     pub backlog_max: u64,
+    /// Side files keep the image in pieces of this size.
+    pub piece_blocks: u64,
+    /// Random for each start of a server. Its undo logs are numbered from here.
+    pub first_undo_id: u64,
 }
 
 impl Settings {
@@ -67,6 +74,8 @@ pub enum Order {
     /// The role of this generation is over: never accept its writes again.
     Hold(Generation),
     Follow(Generation),
+    /// Return to the state in the undo log. Only a server that reports a hold obeys.
+    RollBack,
     /// Each choice of a standby has a higher round.
     Lead {
         generation: Generation,
@@ -82,6 +91,11 @@ pub enum Event<D> {
     Ordered(Order),
     /// The standbys that must not slow the service or other standbys down, unless an order makes one confirm.
     Reserves(BTreeSet<NodeId>),
+    /// Whether a catch-up keeps an undo log. It must not while flushes wait for this copy.
+    KeepsUndoLog(bool),
+    /// Ignored unless [`Server::may_begin_view`].
+    BeginView,
+    EndView,
     /// The network's round trip to this standby.
     RoundTrip(NodeId, Duration),
     /// The image durably has this many blocks. The new regions have `Stamp::ZEROS`.

@@ -1,7 +1,7 @@
 //! Takes a server from role to role, and passes all other events to its present role.
 
 use super::{
-    CloseReason, Content, Effect, Event, Header, Order, Settings, Stamp, Status, image::Image,
+    CloseReason, Content, Effect, Event, Header, Order, Settings, Stamp, Status, UndoLog, image::Image,
     primary::Primary, standby::Standby,
 };
 use crate::{
@@ -34,12 +34,13 @@ impl Server {
         settings: Settings,
         header: Header,
         stamps: Vec<Option<Stamp>>,
+        log: Option<UndoLog>,
         effects: &mut Vec<Effect<D>>,
     ) -> Self {
         assert!(settings.backlog_max > settings.layout.chunk_blocks, "a standby could never catch up");
         Self {
             settings,
-            image: Image::open(settings.layout, header, stamps, effects),
+            image: Image::open(&settings, header, stamps, log, effects),
             role: Role::Unassigned,
             reserves: BTreeSet::new(),
         }
@@ -51,6 +52,7 @@ impl Server {
         event: Event<D>,
         effects: &mut Vec<Effect<D>>,
     ) {
+        let may_begin_view = self.may_begin_view();
         let image = &mut self.image;
         match (&mut self.role, event) {
             (role, Event::Grown { blocks }) => {
@@ -61,6 +63,9 @@ impl Server {
                 }
             }
             (_, Event::Reserves(nodes)) => self.reserves = nodes,
+            (_, Event::KeepsUndoLog(keeps)) => image.keeps_undo_log = keeps,
+            (_, Event::BeginView) if may_begin_view => image.begin_view(effects),
+            (_, Event::EndView) => image.end_view(effects),
 
             (Role::Primary(primary), Event::RoundTrip(node, time)) => primary.record_round_trip(node, time),
             (Role::Primary(primary), Event::Tick) => primary.tick(now, image, effects),
@@ -79,7 +84,7 @@ impl Server {
                 primary.receive(now, link, message, image, effects)
             }
             (Role::Primary(primary), Event::DiskDone(output)) => {
-                primary.disk_done(image.finish_oldest(), output, effects)
+                primary.disk_done(image.finish_oldest(&output, effects), output, effects)
             }
 
             (Role::Standby(standby), Event::FromPrimary(link, message)) => {
@@ -87,7 +92,7 @@ impl Server {
             }
             (Role::Standby(standby), Event::Disconnected(link)) => standby.disconnected(link),
             (Role::Standby(standby), Event::DiskDone(output)) => {
-                standby.disk_done(image.finish_oldest(), output, effects)
+                standby.disk_done(image.finish_oldest(&output, effects), output, effects)
             }
 
             (
@@ -100,13 +105,14 @@ impl Server {
             | (
                 _,
                 Event::Tick
+                | Event::BeginView
                 | Event::RoundTrip(..)
                 | Event::Write { .. }
                 | Event::Flush(_)
                 | Event::Disconnected(_),
             ) => {}
-            (_, Event::DiskDone(_)) => {
-                image.finish_oldest();
+            (_, Event::DiskDone(output)) => {
+                image.finish_oldest(&output, effects);
             }
             (_, Event::Ordered(order)) => self.obey(now, order, effects),
             (_, Event::DiskFailed) => {
@@ -132,6 +138,22 @@ impl Server {
         }
     }
 
+    /// Whether the image has the newest writes, apart from those that are on their way.
+    #[must_use]
+    pub fn is_current(&self) -> bool {
+        match &self.role {
+            Role::Primary(_) => true,
+            Role::Standby(standby) => standby.has_caught_up(),
+            Role::Unassigned | Role::Holding(_) | Role::Failed => false,
+        }
+    }
+
+    /// A copy has one view at a time.
+    #[must_use]
+    pub fn may_begin_view(&self) -> bool {
+        self.is_current() && !self.image.has_view()
+    }
+
     /// Whether more frequent ticks would speed up a catch-up.
     #[must_use]
     pub fn is_catching_up_a_standby(&self) -> bool {
@@ -147,6 +169,12 @@ impl Server {
                 primary.begin_round(round, wait_for, effects);
                 return;
             }
+            // With a durable header, all earlier operations are reported, so the log hasn't failed unnoticed.
+            (Order::RollBack, Role::Holding(_)) if self.image.is_header_durable() => {
+                self.image.roll_back(effects);
+                return;
+            }
+            (Order::RollBack, _) => return,
             (Order::Hold(generation), Role::Holding(held)) if *held == generation => return,
             (Order::Follow(generation), Role::Standby(standby)) if standby.generation == generation => return,
             (Order::Hold(generation), Role::Standby(standby)) if standby.generation > generation => return,
@@ -186,6 +214,7 @@ impl Server {
             Role::Standby(standby) => effects.extend(standby.link().map(close)),
             Role::Unassigned | Role::Holding(_) | Role::Failed => {}
         }
+        self.image.end_view(effects);
         self.image.forget_purposes();
     }
 }

@@ -29,6 +29,10 @@ impl Standby {
         self.stream.map(|(link, _)| link)
     }
 
+    pub fn has_caught_up(&self) -> bool {
+        matches!(self.stream, Some((_, Phase::CaughtUp)))
+    }
+
     pub fn disconnected(&mut self, link: LinkId) {
         self.stream.take_if(|(present, _)| *present == link);
     }
@@ -105,14 +109,17 @@ impl Standby {
         match (phase, message) {
             (Phase::Greeted, ToStandby::Begin(mode)) => {
                 if mode == CatchUpMode::Marked {
-                    image.set_header(Header { content: Content::Inconsistent, ..image.header() }, effects);
+                    image.mark_inconsistent(effects);
                 }
                 return Ok(Phase::CatchingUp);
             }
             (Phase::Greeted, _) => return Err(CloseReason::InvalidMessage),
             (Phase::CatchingUp, ToStandby::CaughtUp) => {
                 let content = Content::Consistent(self.generation);
-                image.set_header(Header { content, had_io_error: false, ..image.header() }, effects);
+                image.set_header(
+                    Header { content, had_io_error: false, undo: None, ..image.header() },
+                    effects,
+                );
                 return Ok(Phase::CaughtUp);
             }
             (Phase::CatchingUp, ToStandby::Compare { first_block }) => {

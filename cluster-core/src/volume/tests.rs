@@ -6,7 +6,13 @@ use crate::time::Instant;
 type Data = Vec<u8>;
 
 const LAYOUT: Layout = Layout { block_bytes: 2, chunk_blocks: 4, region_blocks: 8, blocks: 24 };
-const SETTINGS: Settings = Settings { layout: LAYOUT, quiet_after: Duration::from_secs(1), backlog_max: 8 };
+const SETTINGS: Settings = Settings {
+    layout: LAYOUT,
+    quiet_after: Duration::from_secs(1),
+    backlog_max: 8,
+    piece_blocks: 2,
+    first_undo_id: 1,
+};
 const OLD: Generation = Generation(4);
 const PRESENT: Generation = Generation(7);
 const STAMP: Option<Stamp> = Some(Stamp { generation: OLD, number: 1 });
@@ -41,8 +47,8 @@ fn sent(server: &mut Server, event: Event<Data>) -> Vec<ToStandby<Data>> {
 }
 
 fn opened(content: Content) -> Server {
-    let header = Header { content, oldest_accepted: OLD, had_io_error: false };
-    Server::open::<Data>(SETTINGS, header, vec![STAMP; 3], &mut Vec::new())
+    let header = Header { oldest_accepted: OLD, ..Header::new(content) };
+    Server::open::<Data>(SETTINGS, header, vec![STAMP; 3], None, &mut Vec::new())
 }
 
 fn lead(round: u64, wait_for: WaitFor) -> Event<Data> {
@@ -294,4 +300,82 @@ fn a_flush_without_an_answer_shows_in_the_delay_of_its_standby() {
     }
     let Status::Leading { caught_up, .. } = primary.status() else { panic!("it leads") };
     assert_eq!(caught_up[&STANDBY].delay_ms, Some(3_000), "the average of the first period");
+}
+
+fn streamed(message: ToStandby<Data>) -> Event<Data> {
+    Event::FromPrimary(LINK, message)
+}
+
+fn side_operations(server: &mut Server, event: Event<Data>) -> Vec<SideOperation> {
+    let side =
+        |effect| if let Effect::Disk(Operation::Side(operation)) = effect { Some(operation) } else { None };
+    step(server, event).into_iter().filter_map(side).collect()
+}
+
+fn header_of(server: &Server) -> Header {
+    let (Status::Following { header, .. } | Status::Holding { header, .. }) = server.status() else {
+        panic!("it has no header to report");
+    };
+    header
+}
+
+/// It has overwritten the blocks 8 and 9.
+fn standby_with_undo_log() -> Server {
+    let mut server = greeted_standby();
+    step(&mut server, Event::KeepsUndoLog(true));
+    let begun = side_operations(&mut server, streamed(ToStandby::Begin(CatchUpMode::Marked)));
+    assert_eq!(begun, [SideOperation::BeginUndo { id: 1 }]);
+    let write = |first_block| streamed(ToStandby::Write { first_block, data: vec![1; 2] });
+    assert_eq!(side_operations(&mut server, write(8)), [SideOperation::Save(Side::Undo, 8..10)]);
+    assert_eq!(side_operations(&mut server, write(9)), []);
+    server
+}
+
+#[test]
+fn an_undo_log_lasts_across_connections_until_the_copy_has_caught_up() {
+    let mut server = standby_with_undo_log();
+    step(&mut server, Event::Disconnected(LINK));
+    step(&mut server, streamed(ToStandby::Hello { generation: PRESENT, layout: LAYOUT }));
+    assert_eq!(side_operations(&mut server, streamed(ToStandby::Begin(CatchUpMode::Marked))), []);
+    assert_eq!(header_of(&server).undo, Some(Undo { id: 1, generation: OLD }));
+    assert!(!server.may_begin_view());
+
+    assert_eq!(side_operations(&mut server, streamed(ToStandby::CaughtUp)), [SideOperation::End(Side::Undo)]);
+    assert_eq!(header_of(&server).undo, None);
+    assert!(server.may_begin_view());
+}
+
+#[test]
+fn a_copy_that_flushes_wait_for_gives_its_undo_log_up_at_the_first_write_that_the_log_lacks() {
+    let mut server = standby_with_undo_log();
+    step(&mut server, Event::KeepsUndoLog(false));
+    for (first_block, expected) in [(9, vec![]), (10, vec![SideOperation::End(Side::Undo)])] {
+        assert!(header_of(&server).undo.is_some());
+        let write = streamed(ToStandby::Write { first_block, data: vec![1; 2] });
+        assert_eq!(side_operations(&mut server, write), expected);
+    }
+    assert_eq!(header_of(&server).undo, None);
+}
+
+#[test]
+fn only_a_copy_that_holds_is_rolled_back_and_it_still_refuses_its_old_primary() {
+    let mut server = standby_with_undo_log();
+    assert_eq!(step(&mut server, Event::Ordered(Order::RollBack)), []);
+    step(&mut server, Event::Ordered(Order::Hold(PRESENT)));
+    let operations = side_operations(&mut server, Event::Ordered(Order::RollBack));
+    assert_eq!(operations, [SideOperation::RollBack, SideOperation::End(Side::Undo)]);
+    let oldest_accepted = Generation(PRESENT.0 + 1);
+    assert_eq!(header_of(&server), Header { oldest_accepted, ..Header::new(Content::Consistent(OLD)) });
+}
+
+#[test]
+fn a_view_ends_with_the_role() {
+    let mut server = connected_primary(WaitFor::Nobody);
+    assert_eq!(side_operations(&mut server, Event::BeginView), [SideOperation::BeginView]);
+    assert_eq!(side_operations(&mut server, Event::BeginView), [], "a copy has one view at a time");
+    assert_eq!(
+        side_operations(&mut server, Event::Ordered(Order::Hold(PRESENT))),
+        [SideOperation::End(Side::View)]
+    );
+    assert_eq!(side_operations(&mut server, Event::BeginView), []);
 }

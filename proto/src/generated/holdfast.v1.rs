@@ -991,6 +991,10 @@ pub struct DatabaseServer {
     /// Its host is in `PlacementSpec.reserve`.
     #[prost(bool, tag = "11")]
     pub reserve: bool,
+    /// A volume's copy that lacks the newest writes can continue with the data of this time, if an operator accepts the loss.
+    /// Unset if the copy is up to date, or can't be used.
+    #[prost(message, optional, tag = "12")]
+    pub usable_data_at: ::core::option::Option<::prost_types::Timestamp>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddressSpec {

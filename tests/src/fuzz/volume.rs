@@ -6,7 +6,7 @@ use cluster_core::{
     time::Instant,
     volume::{
         CatchUpMode, Content, Digest, Effect, Event, Extent, Header, IoId, Layout, LinkId, Operation, Order,
-        Output, Server, Settings, Stamp, ToPrimary, ToStandby, WaitFor,
+        Output, Server, Settings, SideOperation, Stamp, ToPrimary, ToStandby, WaitFor,
     },
 };
 use core::time::Duration;
@@ -15,7 +15,13 @@ use holdfast_volume::wire::{self, FRAME_MAX, Frame, Greeting};
 pub const FRAMES: Target = Target { name: "volume", run: frames, examples };
 
 const LAYOUT: Layout = Layout { block_bytes: 2, chunk_blocks: 4, region_blocks: 8, blocks: 24 };
-const SETTINGS: Settings = Settings { layout: LAYOUT, quiet_after: Duration::ZERO, backlog_max: 8 };
+const SETTINGS: Settings = Settings {
+    layout: LAYOUT,
+    quiet_after: Duration::ZERO,
+    backlog_max: 8,
+    piece_blocks: 3,
+    first_undo_id: 1,
+};
 const GENERATION: Generation = Generation(7);
 const STAMP: Stamp = Stamp { generation: Generation(4), number: 1 };
 const CONTENT: Content = Content::Consistent(STAMP.generation);
@@ -30,10 +36,11 @@ struct Host {
 
 impl Host {
     fn new(order: Order) -> Self {
-        let header = Header { content: CONTENT, oldest_accepted: STAMP.generation, had_io_error: false };
+        let header = Header { oldest_accepted: STAMP.generation, ..Header::new(CONTENT) };
         let stamps = vec![Some(STAMP); LAYOUT.regions()];
-        let server = Server::open::<Vec<u8>>(SETTINGS, header, stamps, &mut Vec::new());
+        let server = Server::open::<Vec<u8>>(SETTINGS, header, stamps, None, &mut Vec::new());
         let mut host = Self { server, link: LinkId(1) };
+        host.step(Event::KeepsUndoLog(true));
         host.step(Event::Ordered(order));
         host
     }
@@ -76,7 +83,8 @@ fn carry_out<D: AsRef<[u8]>>(operation: Operation<D>, read: fn(usize) -> D) -> O
         Operation::Hash(extent) => return Output::Digests(vec![ZEROS; blocks(extent)]),
         Operation::Write(extent, data) => assert_eq!(data.as_ref().len(), blocks(extent) * block_bytes),
         Operation::SetStamp { region, .. } => assert!(region < LAYOUT.regions()),
-        Operation::SetHeader(_) | Operation::Sync => {}
+        Operation::Side(SideOperation::Save(_, extent)) => _ = blocks(extent),
+        Operation::SetHeader(_) | Operation::Sync | Operation::Side(_) => {}
     }
     Output::Done
 }

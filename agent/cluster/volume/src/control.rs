@@ -4,6 +4,7 @@ use crate::settings::Certificate;
 use cluster_core::{
     ids::NodeId,
     ledger::Verification,
+    time::WallTime,
     volume::{Order, Status, role::Stream},
 };
 use serde::{Deserialize, Serialize};
@@ -24,6 +25,34 @@ pub struct Startup {
     pub listener: RawFd,
     /// Where the guards of the service connect.
     pub guards: RawFd,
+    /// Where the readers of views connect.
+    pub views: RawFd,
+    /// The image once more: only for reading, and without its lock.
+    pub image_for_views: RawFd,
+    /// That of the image.
+    pub directory: RawFd,
+    pub undo_log: Option<RawFd>,
+}
+
+impl Startup {
+    pub fn descriptors(&self) -> Vec<RawFd> {
+        let Self {
+            node: _,
+            path: _,
+            image,
+            fuse,
+            listener,
+            guards,
+            views,
+            image_for_views,
+            directory,
+            undo_log,
+        } = *self;
+        [image, fuse, listener, guards, views, image_for_views, directory]
+            .into_iter()
+            .chain(undo_log)
+            .collect()
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -31,6 +60,7 @@ pub enum Command {
     Order(Order),
     Contacts(Contacts),
     Reserves(BTreeSet<NodeId>),
+    KeepsUndoLog(bool),
     Grown {
         capacity_bytes: u64,
     },
@@ -74,6 +104,8 @@ pub struct Credentials {
 pub struct IoReport {
     pub status: Status,
     pub stream: Stream,
+    /// As in `VolumeReport`.
+    pub behind_since: Option<WallTime>,
     pub capacity_bytes: u64,
     /// The age of the oldest write or flush that has no answer.
     pub waits_s: u64,

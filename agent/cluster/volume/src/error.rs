@@ -81,6 +81,10 @@ pub enum Error {
         "this host has more than {INVENTORY_MAX} images or kept directories; delete those that you don't need"
     )]
     TooMuchData,
+    #[error("{0}")]
+    ViewEnded(String),
+    #[error("the volume's server has sent an unexpected message")]
+    ViewProtocol,
     #[error("the work was cancelled")]
     Cancelled,
 }

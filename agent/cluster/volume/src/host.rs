@@ -70,9 +70,12 @@ pub(crate) fn program(name: &'static str) -> Result<PathBuf, Error> {
 
 /// The space that images may still take.
 pub(crate) fn spare_bytes(path: &Path) -> Result<u64, Error> {
-    let about = rustix::fs::statvfs(path).at("measure", path)?;
+    Ok(beyond_reserve(&rustix::fs::statvfs(path).at("measure", path)?))
+}
+
+pub(crate) fn beyond_reserve(about: &rustix::fs::StatVfs) -> u64 {
     let reserve = (about.f_blocks * about.f_frsize / 20).clamp(RESERVE_MIN, RESERVE_MAX);
-    Ok((about.f_bavail * about.f_frsize).saturating_sub(reserve))
+    (about.f_bavail * about.f_frsize).saturating_sub(reserve)
 }
 
 pub(crate) fn check_space(path: &Path, needed: u64) -> Result<(), Error> {

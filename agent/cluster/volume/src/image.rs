@@ -5,6 +5,9 @@
 //! | 0, 4 KiB | two versions of the label. The valid one with the higher sequence number applies |
 //! | 1 MiB | a stamp of 32 bytes for each region that the largest image has |
 //! | 8 MiB | the ext4 file system, in whole regions |
+//!
+//! A label ends with the age of the data and the name of an undo log. Release 0.3 ignores both, and clears them with its first
+//! order, before it writes any block.
 
 use crate::{
     buffer::Buffer,
@@ -15,7 +18,8 @@ use bytes::{Buf as _, BufMut as _};
 use cluster_core::{
     ids::{CopyId, Generation},
     ledger::{ImageRank, VolumeSpec},
-    volume::{Content, Header, Layout, Stamp},
+    time::WallTime,
+    volume::{Content, Header, Layout, Stamp, Undo},
 };
 use rustix::{
     fs::{FallocateFlags, SeekFrom, fallocate},
@@ -24,7 +28,7 @@ use rustix::{
 use std::{
     fs::{File, OpenOptions, TryLockError},
     io,
-    os::unix::fs::{FileExt as _, OpenOptionsExt as _},
+    os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _},
     path::Path,
 };
 
@@ -35,7 +39,7 @@ pub const DATA_OFFSET: u64 = 8 << 20;
 const REGIONS_MAX: usize = (*VolumeSpec::SIZE_BYTES.end() / REGION_BYTES) as usize;
 const STAMPS_OFFSET: u64 = 1 << 20;
 const STAMP_BYTES: usize = 32;
-const PAGE: usize = BLOCK_BYTES as usize;
+pub const PAGE: usize = BLOCK_BYTES as usize;
 const MAGIC: &[u8] = b"holdfast volume\n";
 const VERSION: u32 = 1;
 
@@ -48,6 +52,8 @@ pub struct Label {
     /// The last generation whose primary this copy was.
     pub led: Generation,
     sequence: u64,
+    /// When the image last had the newest writes. `None` if it had them when the label was written, or has never had any.
+    pub behind_since: Option<WallTime>,
 }
 
 impl Label {
@@ -85,6 +91,8 @@ pub struct Image {
     pub file: File,
     pub label: Label,
     pub capacity_bytes: u64,
+    /// It gets the newest writes.
+    is_current: bool,
 }
 
 pub const fn layout(capacity_bytes: u64) -> Layout {
@@ -103,9 +111,16 @@ impl Image {
         let capacity_bytes = allocate(&file, path, bytes)?;
         let stamps = Buffer::copy_of(&encode_stamp(Some(Stamp::ZEROS)).repeat(REGIONS_MAX));
         file.write_all_at(&stamps, STAMPS_OFFSET).at("write", path)?;
-        let header = Header { content, oldest_accepted: Generation(0), had_io_error: false };
-        let label = Label { system, copy: CopyId(rand::random()), header, led: Generation(0), sequence: 0 };
-        let mut image = Self { file, label, capacity_bytes };
+        let header = Header::new(content);
+        let label = Label {
+            system,
+            copy: CopyId(rand::random()),
+            header,
+            led: Generation(0),
+            sequence: 0,
+            behind_since: None,
+        };
+        let mut image = Self { file, label, capacity_bytes, is_current: false };
         image.set_header(header).and_then(|()| image.file.sync_all()).at("write", path)?;
         Ok(image)
     }
@@ -127,7 +142,7 @@ impl Image {
             return Err(damaged());
         }
         let label = Label::read(&file, path)?;
-        let image = Self { file, label, capacity_bytes: regions as u64 * REGION_BYTES };
+        let image = Self { file, label, capacity_bytes: regions as u64 * REGION_BYTES, is_current: false };
         if image.is_truncated(regions).at("read", path)? { Err(damaged()) } else { Ok(image) }
     }
 
@@ -147,9 +162,35 @@ impl Image {
         Ok(table.chunks(STAMP_BYTES).take(regions).map(decode_stamp).collect())
     }
 
+    /// An image that was current when its last server ended has at least the data of its last write.
+    pub fn infer_age(&mut self) -> io::Result<()> {
+        if self.label.behind_since.is_none() && self.label.header.content != Content::Inconsistent {
+            let written_s = self.file.metadata()?.mtime();
+            self.label.behind_since = Some(WallTime(written_s.max(1).cast_unsigned() * 1_000));
+        }
+        Ok(())
+    }
+
+    /// The next label stores this.
+    pub fn set_current(&mut self, is_current: bool) {
+        if self.is_current && !is_current {
+            self.label.behind_since = Some(holdfast_common::clock::host_wall());
+        }
+        self.is_current = is_current;
+    }
+
+    pub fn behind_since(&self) -> Option<WallTime> {
+        self.label.behind_since.filter(|_| !self.is_current)
+    }
+
     /// Overwrites the older label, so that a torn write leaves the previous header.
     pub fn set_header(&mut self, header: Header) -> io::Result<()> {
-        let label = Label { header, sequence: self.label.sequence + 1, ..self.label };
+        let behind_since = if header.content == Content::Inconsistent {
+            self.label.behind_since
+        } else {
+            self.behind_since()
+        };
+        let label = Label { header, sequence: self.label.sequence + 1, behind_since, ..self.label };
         self.file.write_all_at(&encode_label(&label), label.sequence % 2 * BLOCK_BYTES)?;
         self.label = label;
         Ok(())
@@ -214,11 +255,11 @@ fn open_file(path: &Path, options: &mut OpenOptions) -> Result<File, Error> {
     }
 }
 
-fn open_for_reading(path: &Path) -> Result<File, Error> {
+pub fn open_for_reading(path: &Path) -> Result<File, Error> {
     File::options().read(true).custom_flags(libc::O_DIRECT | libc::O_NONBLOCK).open(path).at("open", path)
 }
 
-fn read(file: &File, offset: u64, length: usize) -> io::Result<Buffer> {
+pub fn read(file: &File, offset: u64, length: usize) -> io::Result<Buffer> {
     let mut buffer = Buffer::zeroed(length);
     file.read_exact_at(&mut buffer, offset)?;
     Ok(buffer)
@@ -240,6 +281,12 @@ fn encode_label(label: &Label) -> Buffer {
     for number in [label.system, label.copy.0, label.led.0, label.sequence] {
         fields.put_u64(number);
     }
+    fields.put_u64(label.behind_since.map_or(0, |time| time.0));
+    if let Some(undo) = label.header.undo {
+        fields.put_u8(1);
+        fields.put_u64(undo.id);
+        fields.put_u64(undo.generation.0);
+    }
     seal(&mut page);
     page
 }
@@ -247,17 +294,23 @@ fn encode_label(label: &Label) -> Buffer {
 fn decode_label(mut fields: &[u8]) -> Label {
     let is_consistent = fields.get_u8() != 0;
     let generation = Generation(fields.get_u64());
-    Label {
+    let mut label = Label {
         header: Header {
             content: if is_consistent { Content::Consistent(generation) } else { Content::Inconsistent },
             oldest_accepted: Generation(fields.get_u64()),
             had_io_error: fields.get_u8() != 0,
+            undo: None,
         },
         system: fields.get_u64(),
         copy: CopyId(fields.get_u64()),
         led: Generation(fields.get_u64()),
         sequence: fields.get_u64(),
+        behind_since: Some(WallTime(fields.get_u64())).filter(|time| time.0 != 0),
+    };
+    if fields.get_u8() != 0 {
+        label.header.undo = Some(Undo { id: fields.get_u64(), generation: Generation(fields.get_u64()) });
     }
+    label
 }
 
 fn encode_stamp(stamp: Option<Stamp>) -> [u8; STAMP_BYTES] {
@@ -279,12 +332,12 @@ fn decode_stamp(entry: &[u8]) -> Option<Stamp> {
 }
 
 /// Puts the checksum of a record into its last four bytes.
-fn seal(record: &mut [u8]) {
+pub fn seal(record: &mut [u8]) {
     let (content, checksum) = record.split_last_chunk_mut().expect("each record has room for it");
     *checksum = crc32c::crc32c(content).to_be_bytes();
 }
 
-fn unseal(record: &[u8]) -> Option<&[u8]> {
+pub fn unseal(record: &[u8]) -> Option<&[u8]> {
     let (content, checksum) = record.split_last_chunk()?;
     (*checksum == crc32c::crc32c(content).to_be_bytes()).then_some(content)
 }

@@ -1,7 +1,7 @@
 //! Tests the image file: its format, and what a power failure or a truncation leaves of it.
 
 use super::*;
-use std::{os::unix::fs::MetadataExt as _, path::PathBuf};
+use std::path::PathBuf;
 
 const STAMP: Option<Stamp> = Some(Stamp { generation: Generation(5), number: 9 });
 const UNUSED: Option<Stamp> = Some(Stamp::ZEROS);
@@ -47,7 +47,7 @@ impl Stored {
 
 fn header(generation: u64) -> Header {
     let generation = Generation(generation);
-    Header { content: Content::Consistent(generation), oldest_accepted: generation, had_io_error: false }
+    Header { oldest_accepted: generation, ..Header::new(Content::Consistent(generation)) }
 }
 
 #[test]
@@ -60,11 +60,45 @@ fn format_1_is_read_and_written() {
 
     let image = stored.open();
     let header = Header { oldest_accepted: Generation(6), had_io_error: true, ..header(5) };
-    assert_eq!(image.label, Label { system: 7, copy: CopyId(8), header, led: Generation(4), sequence: 3 });
+    assert_eq!(
+        image.label,
+        Label { system: 7, copy: CopyId(8), header, led: Generation(4), sequence: 3, behind_since: None }
+    );
     assert_eq!(image.stamps().unwrap(), [UNUSED, STAMP]);
     assert_eq!((DATA_OFFSET, image.capacity_bytes), (8 << 20, 32 << 20));
     assert_eq!(encode_label(&image.label).to_vec(), page);
     assert_eq!(encode_stamp(STAMP), STAMP_1);
+}
+
+#[test]
+fn a_label_ends_with_the_age_of_the_data_and_the_undo_log() {
+    const END_1: &[u8] = b"\0\0\0\0\0\0\0\x0a\x01\0\0\0\0\0\0\0\x0b\0\0\0\0\0\0\0\x0c";
+    let stored = Stored::with_regions(1);
+    let mut image = stored.open();
+    image.label.behind_since = Some(WallTime(10));
+    let undo = Some(Undo { id: 11, generation: Generation(12) });
+    image.set_header(Header { undo, ..Header::new(Content::Inconsistent) }).unwrap();
+    assert!(encode_label(&image.label)[LABEL_1.len()..].starts_with(END_1));
+    assert_eq!(Label::of(&stored.path).unwrap(), image.label);
+}
+
+#[test]
+fn the_age_of_the_data_outlasts_later_labels_and_a_crash() {
+    let stored = Stored::with_regions(1);
+    let age_after_restart = || {
+        let mut image = stored.open();
+        image.infer_age().unwrap();
+        image.set_header(image.label.header).unwrap();
+        image.behind_since()
+    };
+    assert_eq!(age_after_restart(), None, "it has never had data");
+
+    let mut image = stored.open();
+    image.set_current(true);
+    image.set_header(header(5)).unwrap();
+    image.file.set_modified(std::time::UNIX_EPOCH + std::time::Duration::from_secs(60)).unwrap();
+    drop(image);
+    assert_eq!([age_after_restart(), age_after_restart()], [Some(WallTime(60_000)); 2]);
 }
 
 #[test]

@@ -11,6 +11,7 @@
 //! file system that it serves, so it can always exit, which releases everybody who waits for that file system.
 //!
 //! `inventory` runs in the agent. It lists the images and data directories of a host, also those without a server.
+//! `view` runs in a backup, which reads the volume as it was at one moment.
 
 mod blocks;
 mod buffer;
@@ -22,22 +23,30 @@ mod image;
 mod inventory;
 mod server;
 mod settings;
+mod side_file;
+mod view;
 
 pub use blocks::wire;
 pub use error::Error;
 pub use host::{available, check_directory};
 pub use inventory::{Surveyor, originals_file};
 pub use settings::{Certificate, RunDirectory, Settings, VARIABLE};
+pub use view::open_view;
 
 use std::{io::Write as _, process::ExitCode};
 
 pub const SERVER_COMMAND: &str = "volume-server";
 pub const IO_COMMAND: &str = "volume-io";
+pub const VIEW_COMMAND: &str = "volume-view";
 
 /// Must be called before any thread exists.
 #[must_use]
 pub fn main(command: &str) -> ExitCode {
-    let result = if command == IO_COMMAND { blocks::run() } else { server::run() };
+    let result = match command {
+        IO_COMMAND => blocks::run(),
+        VIEW_COMMAND => view::blocks::run(),
+        _ => server::run(),
+    };
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

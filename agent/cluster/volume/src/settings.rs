@@ -1,15 +1,20 @@
 //! What the agent gives a volume's server at its start.
 
-use crate::error::Error;
+use crate::error::{Context as _, Error, checked};
 use aws_lc_rs::digest::{SHA256, digest};
 use cluster_core::ids::NodeId;
-use holdfast_common::mounts::volume::RUN_DIRECTORY;
+use holdfast_common::mounts::{self, volume::RUN_DIRECTORY};
 use holdfast_guard::spec::VolumeMount;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use std::path::{Path, PathBuf};
+use std::{
+    os::{fd::RawFd, unix::process::CommandExt as _},
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 /// Has the `Settings`, as JSON.
 pub const VARIABLE: &str = "HOLDFAST_VOLUME";
+pub(crate) const UNDO_EXTENSION: &str = "undo";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Settings {
@@ -25,6 +30,12 @@ pub struct Settings {
     pub certificate: Option<Certificate>,
 }
 
+impl Settings {
+    pub(crate) fn undo_log(&self) -> PathBuf {
+        self.images.join(format!("{}.{UNDO_EXTENSION}", self.service))
+    }
+}
+
 /// The files of the node's certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Certificate {
@@ -33,6 +44,23 @@ pub struct Certificate {
     pub key: PathBuf,
     /// Holdfast's own authority has signed it, so it names its node.
     pub is_managed: bool,
+}
+
+/// This build, even if the package has been upgraded meanwhile. It reads `startup` by `from_environment`.
+pub(crate) fn own_program(
+    name: &str,
+    startup: &impl Serialize,
+    inherited: Vec<RawFd>,
+) -> Result<Command, Error> {
+    let mut command = Command::new("/proc/self/exe");
+    command.arg0("holdfast").arg(name).env(VARIABLE, serde_json::to_string(startup).to("start a process")?);
+    // SAFETY: the call is safe between fork and exec, and gets only numbers.
+    unsafe {
+        command.pre_exec(move || {
+            inherited.iter().try_for_each(|fd| checked(libc::fcntl(*fd, libc::F_SETFD, 0)).map(drop))
+        });
+    }
+    Ok(command)
 }
 
 pub(crate) fn from_environment<T: DeserializeOwned>() -> Result<T, Error> {
@@ -53,6 +81,12 @@ impl RunDirectory {
         let hash = digest(&SHA256, format!("{node}/{service}").as_bytes());
         let id: String = hash.as_ref()[..6].iter().map(|byte| format!("{byte:02x}")).collect();
         Self(format!("{RUN_DIRECTORY}/{service:.32}-{id}").into())
+    }
+
+    /// `None` unless a volume is mounted at this path, which has no symbolic links.
+    pub(crate) fn of_mount(path: &Path) -> Option<Self> {
+        let device = mounts::sources_at(path).pop().filter(|source| mounts::volume::is_device(source))?;
+        Some(Self(device.parent()?.to_owned()))
     }
 
     /// What the guard of the service checks and watches.
@@ -79,6 +113,11 @@ impl RunDirectory {
     /// Where the service's guard connects to the I/O process.
     pub(crate) fn io_socket(&self) -> PathBuf {
         self.0.join(VolumeMount::IO_SOCKET)
+    }
+
+    /// Where the reader of a view connects to the I/O process. The name has the version of the protocol.
+    pub(crate) fn views(&self) -> PathBuf {
+        self.0.join("views-1.sock")
     }
 
     /// The mount point of FUSE.

@@ -1,7 +1,8 @@
 //! The hidden subcommand `holdfast data`.
 
 use crate::{
-    DataError, Restored, Settings, Snapshot, backup,
+    DataError, Restored, Settings, Snapshot,
+    backup::backup_with,
     directory::links,
     finish_interrupted, keep, last_backup, list, output,
     restic::cleaner::{self, Cleaner},
@@ -10,6 +11,7 @@ use crate::{
     state,
 };
 use cluster_core::text::ToText;
+use holdfast_common::mounts::volume::OpenView;
 use serde::Deserialize;
 use std::{env, path::Path, process::ExitCode};
 
@@ -33,8 +35,8 @@ struct Request {
 /// Runs `restore-if-needed`, `keep`, `backup`, `finish`, `last-backup`, `links`, `list`, `restore`, `save-left` or `state`.
 /// Errors go to stderr.
 #[must_use]
-pub fn main(command: &str) -> ExitCode {
-    match run(command) {
+pub fn main(command: &str, open_view: OpenView) -> ExitCode {
+    match run(command, open_view) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             holdfast_common::child_error::print_ids(&error.to_text());
@@ -44,7 +46,7 @@ pub fn main(command: &str) -> ExitCode {
     }
 }
 
-fn run(command: &str) -> Result<(), DataError> {
+fn run(command: &str, open_view: OpenView) -> Result<(), DataError> {
     let text = env::var(VARIABLE)
         .map_err(|_| DataError::Settings(format!("the variable {VARIABLE} isn't set, or isn't text")))?;
     let request: Request =
@@ -72,7 +74,7 @@ fn run(command: &str) -> Result<(), DataError> {
         "links" => print_json(&links::links_out_of(Path::new(&settings.path), links::SEARCH_FOR))?,
         "state" => print_json(&state(settings)?)?,
         "backup" => {
-            let snapshot = backup(settings)?;
+            let snapshot = backup_with(settings, open_view)?;
             if request.json {
                 print_json(&snapshot)?;
             }

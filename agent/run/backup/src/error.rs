@@ -124,6 +124,10 @@ pub enum DataError {
     Busy {
         path: PathBuf,
     },
+    View {
+        path: PathBuf,
+        source: io::Error,
+    },
     Io {
         action: &'static str,
         path: PathBuf,
@@ -183,6 +187,7 @@ impl ToText for DataError {
             Self::Stream { cause } => backups::STREAM.with(&[cause]),
             Self::UnknownFormat { snapshot, format } => backups::UNKNOWN_FORMAT.with(&[snapshot, format]),
             Self::Busy { path } => backups::BUSY.with(&[&path.display()]),
+            Self::View { path, source } => backups::VIEW_FAILED.with(&[&path.display(), source]),
             Self::Io { action, path, source } => backups::FILE_ERROR.with(&[action, &path.display(), source]),
             Self::Failed { action, repository, cause } => {
                 backups::RESTIC_FAILED.with(&[action, repository, cause])

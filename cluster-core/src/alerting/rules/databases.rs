@@ -6,11 +6,18 @@ use crate::{
     database::{
         Database, Server,
         troubles::{Kind, Trouble},
+        volume::Volume,
     },
     ledger::{ServerState, Severity},
-    text::catalogue::{alerts, volumes},
+    text::{
+        Text,
+        catalogue::{alerts, volumes},
+    },
 };
 use core::time::Duration;
+
+/// A copy in reserve may be this far behind, as during an import.
+const RESERVE_BEHIND_FOR: Duration = Duration::from_secs(15 * 60);
 
 struct Rule {
     name: &'static str,
@@ -56,6 +63,28 @@ impl Evaluation<'_> {
         }
     }
 
+    fn reserves_of(&mut self, volume: &Volume<'_>) {
+        let (copies, workload) = (&volume.copies, volume.service_name);
+        for node in copies.nodes().filter(|node| copies.is_reserve(*node) && copies.leading().is_some()) {
+            let Some(since) = volume.behind_since(node) else { continue };
+            let node = copies.ledger.node_name(node);
+            let key = format!("StandbyBehind/{workload}/{node}");
+            if self.held_since(key.clone(), since) < RESERVE_BEHIND_FOR {
+                continue;
+            }
+            let limit = Text::duration(RESERVE_BEHIND_FOR.as_millis() as u64);
+            let draft = Draft {
+                name: "StandbyBehind",
+                severity: Severity::Warning,
+                failure: None,
+                summary: volumes::RESERVE_BEHIND.with(&[&workload, &node, &limit]),
+                labels: [("workload".to_owned(), workload.to_owned()), ("node".to_owned(), node)].into(),
+                description: vec![volumes::ADVICE.with(&[&workload])],
+            };
+            self.drafts.push((key, draft));
+        }
+    }
+
     /// Without a primary the state of the other copies is unknown, so their alerts aren't resolved.
     fn keep_alerts_about_copies(&mut self, workload: &str) {
         for name in [
@@ -78,6 +107,7 @@ impl Evaluation<'_> {
         for database in Database::all(ledger) {
             self.snapshots_of(&database);
             let volume = database.volume();
+            volume.iter().for_each(|volume| self.reserves_of(volume));
             let workload = volume.map_or(database.name(), |volume| volume.service_name);
             for Trouble { kind, node, text } in database.troubles() {
                 let Some(Rule { name, severity, seconds }) = rule(&database, kind) else { continue };

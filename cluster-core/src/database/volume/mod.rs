@@ -2,8 +2,8 @@
 //!
 //! `origin` says which data a new volume begins with, `service` where and when the service runs, `orders` what the servers
 //! need to know beside their duty, `replacement` how a copy leaves its host, `damage` what follows from a damaged copy,
-//! `directories` how `data.also` changes, `size` how large the volume is, `users` which other workloads use its files, and
-//! `troubles` what people are told.
+//! `directories` how `data.also` changes, `size` how large the volume is, `users` which other workloads use its files,
+//! `usable` what a copy is worth that is behind, and `troubles` what people are told.
 
 mod damage;
 mod directories;
@@ -15,6 +15,7 @@ mod size;
 #[cfg(test)]
 mod tests;
 mod troubles;
+mod usable;
 pub(crate) mod users;
 
 use super::{

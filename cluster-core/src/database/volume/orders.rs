@@ -50,6 +50,9 @@ pub struct VolumeOrders {
     /// Those that it lacks may be copied from this host.
     #[serde(default)]
     pub has_newest_directories: bool,
+    /// The copy stays usable while it catches up.
+    #[serde(default)]
+    pub keeps_undo_log: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,6 +100,7 @@ impl Volume<'_> {
             unit: service.and_then(|service| service.driver.unit()).map(str::to_owned),
             also: self.spec.also.clone(),
             has_newest_directories: self.has_newest_directories(me),
+            keeps_undo_log: self.keeps_undo_log(me),
         }
     }
 

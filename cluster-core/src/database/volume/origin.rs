@@ -100,21 +100,21 @@ impl Volume<'_> {
     /// Of those that could be promoted now, with or without a loss.
     pub(crate) fn best_copy(&self) -> Option<NodeId> {
         let copies = &self.copies;
-        let rank = |held: &Held<'_>| {
+        let mut usable = copies.held();
+        usable.retain(|held| copies.has_usable_data(held));
+        let rank = |held: &&Held<'_>| {
             let node = held.server.node;
             (
                 !self.is_damaged(node),
-                held.progress(),
+                held.best_generation(),
+                held.position,
                 copies.roles.confirming.node() == Some(node),
+                !self.is_older_than_any(held, &usable),
+                held.data.is_some(),
                 !copies.is_reserve(node),
             )
         };
-        copies
-            .held()
-            .into_iter()
-            .filter(|held| copies.has_data(held))
-            .max_by_key(rank)
-            .map(|held| held.server.node)
+        usable.iter().max_by_key(rank).map(|held| held.server.node)
     }
 
     /// A restored ledger knows the volume, but not its roles.

@@ -119,7 +119,9 @@ impl Volume<'_> {
         match report.state {
             _ if node == primary.node || self.copies.streams(node) => None,
             ServerState::Copies { percent } => {
-                Some((Kind::CatchesUp, volumes::CATCHES_UP.with(&[&name, &on, &percent])))
+                let is_lost = self.behind_since(node).is_some() && !self.is_usable(node);
+                let template = if is_lost { volumes::CATCHES_UP_UNUSABLE } else { volumes::CATCHES_UP };
+                Some((Kind::CatchesUp, template.with(&[&name, &on, &percent])))
             }
             _ => Some((Kind::Behind, volumes::NOT_CONNECTED.with(&[&name, &on, port]))),
         }
@@ -159,6 +161,9 @@ impl Volume<'_> {
             return Some(obstacle.unwrap_or_else(|| volumes::EXAMINING.with(&[&name, path])));
         }
         if let Some(primary) = self.copies.primary() {
+            if self.report_of_primary().is_some_and(|report| report.undoes_to.is_some()) {
+                return Some(volumes::ROLLING_BACK.with(&[&name, &names(&[primary.node])]));
+            }
             let mount = self.report_of_primary().map(|report| report.mount).unwrap_or_default();
             let template = if self.is_adopting() { volumes::ADOPTING } else { volumes::MOUNTING };
             return (mount == MountState::Unmounted)

@@ -226,13 +226,10 @@ fn promoted(
         && database.volume().is_some_and(|volume| volume.service_runs_on(node));
     roles.verification = 0;
     // Restored or adopted data descends from none of the copies.
-    let parent = held
-        .data
-        .filter(|_| roles.ready_restore().is_none() && !roles.adopts)
-        .map(|data| data.generation)
-        .unwrap_or_default();
+    let descends = roles.ready_restore().is_none() && !roles.adopts;
+    let parent = if descends { held.best_generation() } else { Generation(0) };
     // Data of another ledger may have a higher generation.
-    let marks = database.held().into_iter().filter_map(|held| held.data).map(|data| data.generation);
+    let marks = database.held().into_iter().map(|held| held.best_generation());
     let newest = marks.fold(ledger.generation, Generation::max).min(Generation(NUMBER_MAX));
     let generation = newest.next().max(Generation::floor(ledger.recoveries));
     // An earlier promotion from the same data may have accepted a loss already.
@@ -383,8 +380,11 @@ fn consent_target(database: &Database<'_>, to: Option<NodeId>) -> Result<NodeId,
         let why = rejections::PRIMARY_EXISTS.with(&[&on, &name]);
         return Err(reject(RejectionReason::NotWanted, why));
     }
-    let mut held =
-        database.held().into_iter().filter(|held| database.has_data(held)).map(|held| held.server.node);
+    let mut held = database
+        .held()
+        .into_iter()
+        .filter(|held| database.has_usable_data(held))
+        .map(|held| held.server.node);
     held.find(|node| to.is_none_or(|to| to == *node)).ok_or_else(|| {
         let place =
             to.map_or_else(|| rejections::ANY_NODE.text(), |to| database.ledger.node_name(to).to_text());

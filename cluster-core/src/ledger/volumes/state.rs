@@ -2,9 +2,10 @@
 //! are in `crate::database::volume`.
 
 use crate::{
-    ids::NodeId,
+    ids::{Generation, NodeId},
     ledger::{Feature, Ledger, Storage, Workload, WorkloadSpec, is_default},
     limits::{SENTENCE_BYTES, clip},
+    time::WallTime,
 };
 use core::ops::RangeInclusive;
 use serde::{Deserialize, Serialize};
@@ -160,6 +161,12 @@ pub struct VolumeReport {
     /// The further directories that are mounted. `None` from a server of release 0.3, which knows none.
     #[serde(default, skip_serializing_if = "is_default")]
     pub also: Option<Vec<String>>,
+    /// When the copy last had the newest writes, by its host's clock. `None` while it has them, and if it never had any.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub behind_since: Option<WallTime>,
+    /// The image is inconsistent, and can be rolled back to its state of that time, which is of this generation.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub undoes_to: Option<Generation>,
 }
 
 /// A restore or an import waits for free space in the volume.
@@ -188,6 +195,10 @@ impl VolumeReport {
             self.space_request = None;
             self.cannot_grow = false;
             self.capacity_limit_bytes = 0;
+        }
+        if !Feature::UndoLogs.is_in(level) {
+            self.behind_since = None;
+            self.undoes_to = None;
         }
         self.also.take_if(|_| !Feature::Groups.is_in(level));
         if let Some(also) = &mut self.also {

@@ -55,4 +55,5 @@ templates! {
     3741 HOOK_FAILED "failed with {0}"
     3742 HOOK_TIMEOUT "didn't finish within {0} and was killed"
     3743 DIRECTORY_EMPTY "its data directory is empty"
+    3744 VIEW_FAILED "no snapshot was written, because the frozen view of {0} has failed: {1}"
 }

@@ -136,4 +136,7 @@ templates! {
         run `holdfast workload restart {0}.data` first"
     4384 COPYING_DIRECTORIES "{0} is waiting for {1} to copy the directories that were added to data.also or \
         removed from it"
+    4385 CATCHES_UP_UNUSABLE "the copy of {0} on {1} is catching up ({2}%), and can't be used until it has finished"
+    4386 ROLLING_BACK "the copy of {0} on {1} is being rolled back to its last consistent state"
+    4387 RESERVE_BEHIND "the reserve copy of {0} on {1} has been behind for more than {2}"
 }

@@ -2,7 +2,7 @@
 
 use super::Assignment;
 use crate::{
-    ids::CopyId,
+    ids::{CopyId, Generation},
     ledger::DataMark,
     volume::{Content, Header, Order, Status},
 };
@@ -31,6 +31,12 @@ impl OpenImage {
             Content::Consistent(generation) => Some(DataMark { system: self.system, generation }),
             Content::Inconsistent => None,
         }
+    }
+
+    /// The generation to which an inconsistent image can be rolled back.
+    #[must_use]
+    pub fn undoes_to(&self) -> Option<Generation> {
+        self.header.undo.map(|undo| undo.generation)
     }
 }
 

@@ -41,6 +41,11 @@ impl Primary {
     pub fn step(&mut self, orders: &Assignment, is_to_stop: bool, host: &mut impl Platform) -> Tenure {
         match &orders.general.duty {
             Duty::Lead(lead) if lead.generation == self.generation => {
+                // The ledger promotes such a copy only after an operator has accepted the loss.
+                if lead.may_lack_commits && host.image().is_some_and(|image| image.undoes_to().is_some()) {
+                    host.act(Action::Order(Order::RollBack), orders);
+                    return if is_to_stop { Tenure::Over } else { Tenure::Continues };
+                }
                 if self.start.is_some() {
                     host.act(Action::Order(order_to_lead(lead, orders)), orders);
                 }

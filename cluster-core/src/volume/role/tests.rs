@@ -9,7 +9,7 @@ use crate::{
         tests::{Script, id, singleton},
         volume_name,
     },
-    volume::{Content, Header},
+    volume::{Content, Header, Undo},
 };
 use core::{convert::Infallible, time::Duration};
 
@@ -88,7 +88,7 @@ struct Server {
 
 impl Server {
     fn with(status: Status) -> Self {
-        let header = Header { content: Content::Consistent(OLD), oldest_accepted: OLD, had_io_error: false };
+        let header = Header { oldest_accepted: OLD, ..Header::new(Content::Consistent(OLD)) };
         let image = OpenImage {
             system: SYSTEM,
             copy: CopyId(1),
@@ -211,5 +211,18 @@ fn an_image_follows_only_if_it_is_admitted_and_has_no_writes_of_its_own() {
         server.step(follow(loss, admission));
         assert_eq!(server.host.actions.contains(&Action::Order(Order::Follow(NEW))), follows);
         assert_eq!(server.host.has_kept_image, loss == Loss::Accepted);
+    }
+}
+
+#[test]
+fn an_image_is_rolled_back_only_after_an_accepted_loss() {
+    for may_lack_commits in [false, true] {
+        let mut server = Server::with(Status::Pending);
+        let undo = Some(Undo { id: 1, generation: OLD });
+        server.host.image.as_mut().unwrap().header = Header { undo, ..Header::new(Content::Inconsistent) };
+        let Duty::Lead(lead) = lead(NEW) else { unreachable!() };
+        let state = server.step(Duty::Lead(Lead { may_lack_commits, ..lead }));
+        assert_eq!(server.host.actions == [Action::Order(Order::RollBack)], may_lack_commits);
+        assert_eq!(state == ServerState::Starting, may_lack_commits, "otherwise it resigns");
     }
 }

@@ -258,6 +258,16 @@ pub const ALL: &[Scenario] = &[
         run: volumes::life::run,
     },
     Scenario {
+        name: "volume-backups",
+        about: "snapshots of a volume that is being written, without hooks: each shows one moment",
+        short: 2,
+        usual: 20,
+        load: Load::Heavy,
+        namespaces: true,
+        peer: Some("restic"),
+        run: volumes::backups::run,
+    },
+    Scenario {
         name: "volume-faults",
         about: "mixed faults under MariaDB, SQLite, git and a file on a volume: no row is missing, and all copies are equal",
         short: 7,

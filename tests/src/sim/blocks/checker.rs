@@ -21,6 +21,10 @@ pub enum Violation {
     WrongStamp,
     #[error("an image that the ledger relies on is marked inconsistent")]
     UnusableSuccessor,
+    #[error("an undo log doesn't lead back to the state in which it began")]
+    WrongUndo,
+    #[error("a view doesn't show the consistent state in which it began")]
+    WrongView,
     #[error("two consistent standbys catch up at the same time")]
     ConcurrentCatchUps,
     #[error("the queue for a standby exceeds its limit")]
@@ -179,6 +183,22 @@ impl Checker {
             )?;
         }
         require(self.is_possible(generation, &file.sectors), Violation::ImpossibleImage)
+    }
+
+    /// Judges the view, and the undo log with which a power failure could leave this image.
+    pub fn check_side_files(&self, disk: &Disk, file: &ImageFile, rng: &mut Rng) -> Result<(), Violation> {
+        if let Some((began, shown)) = disk.view() {
+            let is_possible = |generation| self.is_possible(generation, &shown);
+            let is_consistent =
+                matches!(began.header.content, Content::Consistent(generation) if is_possible(generation));
+            require(shown == began.sectors && is_consistent, Violation::WrongView)?;
+        }
+        let Some(undo) = file.header.undo.filter(|_| !file.header.had_io_error) else { return Ok(()) };
+        let log = disk.undo_log.after_power_failure(rng);
+        let is_right = || {
+            log.over(file.sectors) == file.before_undo && self.is_possible(undo.generation, &file.before_undo)
+        };
+        require(log.id != Some(undo.id) || is_right(), Violation::WrongUndo)
     }
 
     fn check_stamps(&mut self, file: &ImageFile) -> Result<(), Violation> {

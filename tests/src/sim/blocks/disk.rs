@@ -1,11 +1,13 @@
 //! A disk with a volatile cache. It runs operations in any order that their contract permits, and a power failure keeps
 //! any subset of the sectors that weren't synced.
 
-use super::{Data, LAYOUT};
+use super::{
+    Data, LAYOUT,
+    side::{self, Progress, Sectors},
+};
 use crate::sim::rng::Rng;
-use cluster_core::{
-    ids::Generation,
-    volume::{Content, Digest, Extent, Header, Operation, Output, Stamp},
+use cluster_core::volume::{
+    Content, Digest, Extent, Header, Operation, Output, Side, SideOperation, Stamp, side::Kept,
 };
 use core::ops::Range;
 use std::collections::VecDeque;
@@ -16,6 +18,9 @@ pub type Sector = u32;
 const SECTORS_PER_BLOCK: usize = LAYOUT.block_bytes as usize / size_of::<Sector>();
 pub const SECTORS: usize = LAYOUT.blocks as usize * SECTORS_PER_BLOCK;
 
+/// How many operations on a side file fail.
+const SIDE_FAILURES_PERCENT: u64 = 4;
+
 pub fn sectors_of(extent: &Extent) -> Range<usize> {
     extent.start as usize * SECTORS_PER_BLOCK..extent.end as usize * SECTORS_PER_BLOCK
 }
@@ -25,12 +30,14 @@ pub struct ImageFile {
     pub header: Header,
     pub stamps: Vec<Option<Stamp>>,
     pub sectors: [Sector; SECTORS],
+    /// Only for the checker: the sectors when its last undo log began.
+    pub before_undo: Sectors,
 }
 
 impl ImageFile {
     pub fn new(content: Content) -> Self {
-        let header = Header { content, oldest_accepted: Generation(0), had_io_error: false };
-        Self { header, stamps: vec![None; LAYOUT.regions()], sectors: [0; SECTORS] }
+        let (header, sectors) = (Header::new(content), [0; SECTORS]);
+        Self { header, stamps: vec![None; LAYOUT.regions()], sectors, before_undo: sectors }
     }
 
     fn apply(&mut self, change: Change) {
@@ -67,6 +74,10 @@ pub enum Handling {
     Skipped,
     /// Later writes don't wait for it.
     Passable,
+    /// An operation on a side file lacks the step with this number.
+    SkipsStep(usize),
+    /// An operation on a side file doesn't sync after a failure.
+    FailsWithoutSync,
 }
 
 #[derive(Debug)]
@@ -74,6 +85,7 @@ struct Queued {
     operation: Operation<Data>,
     handling: Handling,
     output: Option<Output<Data>>,
+    progress: Progress,
 }
 
 impl Queued {
@@ -91,11 +103,23 @@ pub struct Disk {
     pub cached: ImageFile,
     unsynced: Vec<Change>,
     queue: VecDeque<Queued>,
+    pub undo_log: side::File,
+    view: side::File,
+    /// Only for the checker: the image when the view began.
+    viewed: ImageFile,
 }
 
 impl Disk {
     pub fn new(file: ImageFile) -> Self {
-        Self { durable: file.clone(), cached: file, unsynced: Vec::new(), queue: VecDeque::new() }
+        Self {
+            durable: file.clone(),
+            viewed: file.clone(),
+            cached: file,
+            unsynced: Vec::new(),
+            queue: VecDeque::new(),
+            undo_log: side::File::default(),
+            view: side::File::default(),
+        }
     }
 
     pub fn is_idle(&self) -> bool {
@@ -103,7 +127,7 @@ impl Disk {
     }
 
     pub fn submit(&mut self, operation: Operation<Data>, handling: Handling) {
-        self.queue.push_back(Queued { operation, handling, output: None });
+        self.queue.push_back(Queued { operation, handling, output: None, progress: Progress::default() });
     }
 
     /// Runs one of the operations that may begin.
@@ -114,11 +138,58 @@ impl Disk {
         };
         let candidates: Vec<usize> = (0..self.queue.len()).filter(may_begin).collect();
         let Some(position) = rng.pick(&candidates) else { return };
-        let output = match self.queue[position].handling {
-            Handling::Skipped => Output::Done,
-            Handling::Correct | Handling::Passable => self.execute(self.queue[position].operation.clone()),
+        self.queue[position].output = match self.queue[position].operation.clone() {
+            _ if self.queue[position].handling == Handling::Skipped => Some(Output::Done),
+            Operation::Side(operation) if operation != SideOperation::RollBack => {
+                self.advance_side(position, &operation, rng)
+            }
+            operation => Some(self.execute(operation)),
         };
-        self.queue[position].output = Some(output);
+    }
+
+    fn advance_side(
+        &mut self,
+        position: usize,
+        operation: &SideOperation,
+        rng: &mut Rng,
+    ) -> Option<Output<Data>> {
+        let Queued { handling, progress, .. } = &mut self.queue[position];
+        if progress.done == 0 {
+            progress.fails_at =
+                rng.percent(SIDE_FAILURES_PERCENT).then(|| rng.below(side::SYNC_OF_MARKS + 1));
+            progress.skips = match *handling {
+                Handling::SkipsStep(step) => Some(step).filter(|_| progress.fails_at.is_none()),
+                Handling::FailsWithoutSync => progress.fails_at.map(|step| step + 2),
+                Handling::Correct | Handling::Skipped | Handling::Passable => None,
+            };
+        }
+        let file = match operation {
+            SideOperation::BeginView => {
+                self.viewed.clone_from(&self.cached);
+                &mut self.view
+            }
+            SideOperation::BeginUndo { .. } => {
+                self.cached.before_undo = self.cached.sectors;
+                self.durable.before_undo = self.cached.sectors;
+                &mut self.undo_log
+            }
+            SideOperation::Save(Side::View, _) | SideOperation::End(Side::View) => &mut self.view,
+            _ => &mut self.undo_log,
+        };
+        Some(match file.advance(operation, &self.cached.sectors, progress)? {
+            Kept::Valid => Output::Done,
+            Kept::Abandoned => Output::Abandoned,
+        })
+    }
+
+    /// Whether an operation on a side file has begun, and isn't done.
+    pub fn is_amid_side_operation(&self) -> bool {
+        self.queue.iter().any(|queued| queued.progress.done > 0 && queued.output.is_none())
+    }
+
+    /// While a view is valid: the image when it began, and what its reader would get now.
+    pub fn view(&self) -> Option<(&ImageFile, Sectors)> {
+        self.view.cached.id.map(|_| (&self.viewed, self.view.cached.over(self.cached.sectors)))
     }
 
     /// The oldest operation, if it is done.
@@ -129,6 +200,7 @@ impl Disk {
 
     pub fn abandon_operations(&mut self) {
         self.queue.clear();
+        self.view = side::File::default();
     }
 
     /// One of the states that a power failure could leave now.
@@ -146,6 +218,7 @@ impl Disk {
 
     pub fn lose_cache(&mut self, rng: &mut Rng) {
         self.cached = self.after_power_failure(rng);
+        self.undo_log = side::File::new(self.undo_log.after_power_failure(rng));
         self.sync();
     }
 
@@ -168,6 +241,11 @@ impl Disk {
             Operation::SetStamp { region, stamp } => self.change(Change::Stamp(region, stamp)),
             Operation::SetHeader(header) => self.change(Change::Header(header)),
             Operation::Sync => self.sync(),
+            Operation::Side(_roll_back) => {
+                for (position, value) in Vec::from_iter(self.undo_log.cached.marked()) {
+                    self.change(Change::Sector(position, value));
+                }
+            }
         }
         Output::Done
     }

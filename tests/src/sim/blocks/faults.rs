@@ -4,11 +4,14 @@ use super::{
     HOSTS, LAYOUT, Mistake, Violation,
     disk::{Disk, SECTORS},
     roles::{Confirming, Roles},
+    side,
     world::{Host, LATE_ENTRIES_MAX, World},
 };
 use cluster_core::volume::{Event, Status};
 
 const STEPS_PER_FAULT: usize = 250;
+/// Operations on side files are too short for the other faults to interrupt many.
+const STEPS_PER_CRASH_AMID_SIDE_OPERATION: usize = 1_000;
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -50,6 +53,14 @@ const FAULTS: [(Fault, usize); 14] = [
 
 impl World<'_> {
     pub fn maybe_inject_fault(&mut self) -> Result<(), Violation> {
+        for host in 0..HOSTS {
+            if self.hosts[host].disk.is_amid_side_operation()
+                && self.rng.below(STEPS_PER_CRASH_AMID_SIDE_OPERATION) == 0
+            {
+                self.trace(format_args!("fault: a crash amid an operation on a side file, host {host}"));
+                self.stop_server(host);
+            }
+        }
         if self.rng.below(STEPS_PER_FAULT) != 0 {
             return Ok(());
         }
@@ -83,7 +94,9 @@ impl World<'_> {
             Fault::StalledDisk => self.hosts[host].disk_stalled_until = until,
             Fault::IoError => self.fail_disk(host)?,
             Fault::Snapshot => {
-                self.hosts[host].snapshot = self.hosts[host].disk.after_power_failure(&mut self.rng)
+                let own = &mut self.hosts[host];
+                own.snapshot = own.disk.after_power_failure(&mut self.rng);
+                own.snapshot_of_log = own.disk.undo_log.after_power_failure(&mut self.rng);
             }
             Fault::RestoredDisk => self.restore_disk(host),
             Fault::StalledLink | Fault::LinkTimeout if !self.links.is_empty() => {
@@ -177,6 +190,10 @@ impl World<'_> {
         if self.makes(Mistake::StampsInOwnFile) {
             file.stamps.clone_from(&self.hosts[host].disk.cached.stamps);
         }
-        self.hosts[host].disk = Disk::new(file);
+        let own = &mut self.hosts[host];
+        // Somebody may restore only the image.
+        let log = if self.rng.percent(50) { &own.snapshot_of_log } else { &own.disk.undo_log.cached }.clone();
+        own.disk = Disk::new(file);
+        own.disk.undo_log = side::File::new(log);
     }
 }

@@ -4,12 +4,14 @@
 use super::{
     Data, Violation,
     disk::{Handling, ImageFile},
+    side::{SYNC_OF_MARKS, SYNC_OF_PIECES},
     world::World,
 };
 use cluster_core::{
     ids::Generation,
     volume::{
-        CatchUpMode, CloseReason, Content, Effect, Event, Operation, Output, Settings, ToPrimary, ToStandby,
+        CatchUpMode, CloseReason, Content, Effect, Event, Header, Operation, Order, Output, Settings, Side,
+        SideOperation, ToPrimary, ToStandby, Undo,
     },
 };
 
@@ -51,6 +53,14 @@ mistakes! {
     KeepsUnmarkedStandby "keeps-unmarked-standby" ImpossibleImage
     RetriesAfterError "retries-after-error" LostFlush
     KeepsStampsAfterError "keeps-stamps-after-error" WrongStamp
+    WritePassesViewSave "write-passes-view-save" WrongView
+    WritePassesUndoSave "write-passes-undo-save" WrongUndo
+    MarksUnsyncedPieces "marks-unsynced-pieces" WrongUndo
+    UndoMarksUnsynced "undo-marks-unsynced" WrongUndo
+    InvalidationUnsynced "invalidation-unsynced" WrongUndo
+    ResumesUnsyncedLog "resumes-unsynced-log" WrongUndo
+    UndoIdsRepeat "undo-ids-repeat" WrongUndo
+    RollbackKeepsStamps "rollback-keeps-stamps" WrongStamp
 }
 
 /// The kind of event that effects are the answer to.
@@ -62,6 +72,7 @@ pub enum Cause {
     Write,
     Begin,
     CaughtUp,
+    RollBack,
     Other,
 }
 
@@ -73,6 +84,7 @@ impl Cause {
             Event::FromPrimary(_, ToStandby::Flush { .. }) => Self::StreamedFlush,
             Event::FromPrimary(_, ToStandby::Begin(_)) => Self::Begin,
             Event::FromPrimary(_, ToStandby::CaughtUp) => Self::CaughtUp,
+            Event::Ordered(Order::RollBack) => Self::RollBack,
             _ => Self::Other,
         }
     }
@@ -110,6 +122,8 @@ impl World<'_> {
             (Mistake::UnmarksBeforeSync, Cause::CaughtUp, Operation::Sync) if position == 0 => {
                 Handling::Skipped
             }
+            (Mistake::RollbackKeepsStamps, Cause::RollBack, Operation::SetStamp { .. }) => Handling::Skipped,
+            (_, _, Operation::Side(operation)) => handling_of_side(mistake, operation),
             _ => Handling::Correct,
         }
     }
@@ -166,6 +180,13 @@ impl World<'_> {
             (Mistake::FlushIgnoresStandby, Effect::ToPrimary(_, answer @ ToPrimary::Synced { .. })) => {
                 *answer = ToPrimary::Written { blocks: 0 }
             }
+            (
+                Mistake::UndoIdsRepeat,
+                Effect::Disk(
+                    Operation::Side(SideOperation::BeginUndo { id })
+                    | Operation::SetHeader(Header { undo: Some(Undo { id, .. }), .. }),
+                ),
+            ) => *id = 0,
             (Mistake::StampsRepeat, Effect::Disk(Operation::SetStamp { stamp: Some(stamp), .. })) => {
                 stamp.generation = Generation(0)
             }
@@ -203,5 +224,21 @@ impl World<'_> {
         for link in self.links.iter_mut().filter(|link| link.is_open_from(host) && link.is_marked) {
             link.standby.inbox.push_back(message.clone());
         }
+    }
+}
+
+fn handling_of_side(mistake: Mistake, operation: &SideOperation) -> Handling {
+    match (mistake, operation) {
+        (Mistake::WritePassesViewSave, SideOperation::Save(Side::View, _))
+        | (Mistake::WritePassesUndoSave, SideOperation::Save(Side::Undo, _)) => Handling::Passable,
+        (Mistake::MarksUnsyncedPieces, SideOperation::Save(Side::Undo, _)) => {
+            Handling::SkipsStep(SYNC_OF_PIECES)
+        }
+        (Mistake::UndoMarksUnsynced, SideOperation::Save(Side::Undo, _)) => {
+            Handling::SkipsStep(SYNC_OF_MARKS)
+        }
+        (Mistake::InvalidationUnsynced, _) => Handling::FailsWithoutSync,
+        (Mistake::ResumesUnsyncedLog, SideOperation::ResumeUndo) => Handling::Skipped,
+        _ => Handling::Correct,
     }
 }

@@ -10,6 +10,7 @@ mod faults;
 mod mistakes;
 pub(super) mod network;
 mod roles;
+pub(super) mod side;
 #[cfg(test)]
 mod tests;
 mod world;
@@ -23,10 +24,15 @@ use core::time::Duration;
 use world::World;
 
 const HOSTS: usize = 3;
-/// The last region and the last chunk of each region are short.
+/// The last region and the last chunk of each region are short. Pieces cross the borders of regions.
 pub(super) const LAYOUT: Layout = Layout { block_bytes: 8, chunk_blocks: 3, region_blocks: 4, blocks: 11 };
-pub(super) const SETTINGS: Settings =
-    Settings { layout: LAYOUT, quiet_after: Duration::from_millis(150), backlog_max: 12 };
+pub(super) const SETTINGS: Settings = Settings {
+    layout: LAYOUT,
+    quiet_after: Duration::from_millis(150),
+    backlog_max: 12,
+    piece_blocks: 3,
+    first_undo_id: 1,
+};
 
 /// A step takes one millisecond.
 const STEPS_WITH_FAULTS: u64 = 20_000;
@@ -51,6 +57,10 @@ pub struct Counts {
     pub power_failures: u64,
     pub restored_disks: u64,
     pub io_errors: u64,
+    pub views: u64,
+    pub undo_logs: u64,
+    pub rollbacks: u64,
+    pub abandoned_side_files: u64,
 }
 
 /// Runs one seed, and adds to `counts`.

@@ -8,7 +8,16 @@ fn seeds_keep_every_promise() {
     for seed in 1..51 {
         assert_eq!(run(seed, Options::default(), &mut counts), Ok(()), "cargo sim --blocks --seed {seed}");
     }
-    let rare = [counts.promotions, counts.unmarked_catch_ups, counts.restored_disks, counts.io_errors];
+    let rare = [
+        counts.promotions,
+        counts.unmarked_catch_ups,
+        counts.restored_disks,
+        counts.io_errors,
+        counts.views,
+        counts.undo_logs,
+        counts.rollbacks,
+        counts.abandoned_side_files,
+    ];
     assert!(counts.flushes > 1_000 && rare.iter().all(|count| *count > 10), "{counts:?}");
 }
 

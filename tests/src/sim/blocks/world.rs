@@ -7,14 +7,15 @@ use super::{
     mistakes::Cause,
     network::Link,
     roles::{Confirming, Roles},
+    side,
 };
 use crate::sim::rng::Rng;
 use cluster_core::{
     ids::NodeId,
     time::Instant,
     volume::{
-        CatchUpMode, CloseReason, Content, Effect, Event, Extent, LinkId, Server, Status, ToPrimary,
-        ToStandby,
+        CatchUpMode, CloseReason, Content, Effect, Event, Extent, LinkId, Operation, Order, Output, Server,
+        Settings, SideOperation, Status, ToPrimary, ToStandby,
     },
 };
 use core::fmt;
@@ -28,6 +29,7 @@ pub struct Host {
     pub server: Option<Server>,
     pub disk: Disk,
     pub snapshot: ImageFile,
+    pub snapshot_of_log: side::Content,
     /// Counts the starts of the server.
     pub run: u64,
     /// The position in the ledger that this host has reached.
@@ -52,6 +54,7 @@ impl Host {
             server: None,
             disk: Disk::new(file.clone()),
             snapshot: file,
+            snapshot_of_log: side::Content::default(),
             run: 0,
             applied: 0,
             obeyed: 0,
@@ -169,11 +172,12 @@ impl<'a> World<'a> {
 
     fn start_server(&mut self, host: usize) -> Result<(), Violation> {
         let mut file = self.hosts[host].disk.cached.clone();
-        let mut settings = SETTINGS;
+        let mut settings = Settings { first_undo_id: self.rng.next(), ..SETTINGS };
         self.distort_start(&mut file, &mut settings);
         self.trace(format_args!("host {host} starts with {file:?}"));
         let mut effects = Vec::new();
-        self.hosts[host].server = Some(Server::open(settings, file.header, file.stamps, &mut effects));
+        let log = self.hosts[host].disk.undo_log.cached.as_found();
+        self.hosts[host].server = Some(Server::open(settings, file.header, file.stamps, log, &mut effects));
         self.hosts[host].run += 1;
         self.carry_out(host, Cause::Start, effects)
     }
@@ -186,6 +190,13 @@ impl<'a> World<'a> {
         self.checker.watch_disk(disk, &mut self.rng);
         self.check_image(host)?;
         while let Some((operation, output)) = self.hosts[host].disk.take_result() {
+            match (&operation, &output) {
+                (_, Output::Abandoned) => self.counts.abandoned_side_files += 1,
+                (Operation::Side(SideOperation::BeginView), _) => self.counts.views += 1,
+                (Operation::Side(SideOperation::BeginUndo { .. }), _) => self.counts.undo_logs += 1,
+                (Operation::Side(SideOperation::RollBack), _) => self.counts.rollbacks += 1,
+                _ => {}
+            }
             self.distort_result(host, &operation, &output);
             self.dispatch(host, Event::DiskDone(output))?;
         }
@@ -195,7 +206,10 @@ impl<'a> World<'a> {
     /// Judges what a power failure could leave at this moment, so that a run needn't hit the moment with a real one.
     fn check_image(&mut self, host: usize) -> Result<(), Violation> {
         let file = self.hosts[host].disk.after_power_failure(&mut self.rng);
-        let verdict = self.checker.check(&file, self.roles().may_succeed(host));
+        let verdict = self
+            .checker
+            .check(&file, self.roles().may_succeed(host))
+            .and_then(|()| self.checker.check_side_files(&self.hosts[host].disk, &file, &mut self.rng));
         verdict.inspect_err(|_| self.trace(format_args!("host {host} could be left with {file:?}")))
     }
 
@@ -235,7 +249,12 @@ impl<'a> World<'a> {
         let position = own.applied.saturating_sub(delay);
         own.obeyed = own.obeyed.max(position);
         let order = self.ledger[position].order_for(host, own.run);
+        self.dispatch(host, Event::KeepsUndoLog(self.ledger[position].chosen_standby() != Some(host)))?;
         self.dispatch(host, Event::Ordered(order))?;
+        // A rollback is harmless for any copy that holds, so it needs no accepted loss here.
+        if matches!(order, Order::Hold(_)) && self.rng.percent(50) {
+            self.dispatch(host, Event::Ordered(Order::RollBack))?;
+        }
         if !matches!(self.hosts[host].status(), Status::Leading { .. }) {
             self.hosts[host].open_requests = 0;
         }
@@ -249,6 +268,11 @@ impl<'a> World<'a> {
                 self.stop_failed_server(host);
                 return Ok(());
             }
+            _ => {}
+        }
+        match self.rng.below(100) {
+            0..3 => self.dispatch(host, Event::BeginView)?,
+            3..12 => self.dispatch(host, Event::EndView)?,
             _ => {}
         }
         self.dispatch(host, Event::Tick)

@@ -42,6 +42,7 @@ impl Site<'_> {
             is_copied: filesystem.is_some() && orders.volume.system.is_none(),
             capacity_bytes: if has_own_image { SIZE_BYTES } else { 0 },
             directory: orders.volume.system.is_none().then(DirectorySummary::default),
+            undoes_to: image.as_ref().filter(|_| has_own_image).and_then(OpenImage::undoes_to),
             ..VolumeReport::default()
         };
         ServerReport {
@@ -126,6 +127,7 @@ impl Platform for Site<'_> {
         if orders.volume.system == Some(*system) {
             io.peers = orders.volume.peers.keys().copied().collect();
         }
+        self.world.dispatch(self.which, self.node, Event::KeepsUndoLog(orders.volume.keeps_undo_log));
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use crate::sim::{
 use cluster_core::{
     ids::{InstanceId, NodeId},
     time::Instant,
-    volume::{CloseReason, Effect, Event, Header, LinkId, Order, Server, Status, ToStandby},
+    volume::{CloseReason, Effect, Event, Header, LinkId, Order, Server, Settings, Status, ToStandby},
 };
 use core::time::Duration;
 
@@ -60,7 +60,9 @@ impl World {
     pub(super) fn start_io(&mut self, which: usize, node: NodeId, owner: InstanceId) {
         let image = self.volumes[which].images.get_mut(&node).expect("the host has an image");
         let (header, mut effects) = (image.disk.cached.header, Vec::new());
-        let server = Server::open(SETTINGS, header, image.disk.cached.stamps.clone(), &mut effects);
+        let settings = Settings { first_undo_id: self.rng.next(), ..SETTINGS };
+        let (stamps, log) = (image.disk.cached.stamps.clone(), image.disk.undo_log.cached.as_found());
+        let server = Server::open(settings, header, stamps, log, &mut effects);
         image.io = Some(IoProcess {
             owner,
             server,
@@ -152,7 +154,9 @@ impl World {
             return;
         }
         checker.watch_disk(disk, &mut self.rng);
-        let checked = checker.check(&disk.after_power_failure(&mut self.rng), false);
+        let file = disk.after_power_failure(&mut self.rng);
+        let checked =
+            checker.check(&file, false).and_then(|()| checker.check_side_files(disk, &file, &mut self.rng));
         let results: Vec<_> = core::iter::from_fn(|| disk.take_result()).collect();
         self.fail_volume(which, node, checked);
         results.into_iter().for_each(|(_, output)| self.dispatch(which, node, Event::DiskDone(output)));

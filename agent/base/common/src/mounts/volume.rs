@@ -27,6 +27,22 @@ pub fn is_device(source: &Path) -> bool {
     source.starts_with(RUN_DIRECTORY)
 }
 
+/// A volume as it was at one moment, in a state that a power failure could have left.
+pub trait FrozenView {
+    /// The service's directory in the view. Writes to it reach nobody else.
+    fn data(&self) -> &Path;
+
+    /// What was read so far is right only if this succeeds.
+    ///
+    /// # Errors
+    /// The view has ended, such as for lack of space.
+    fn confirm(&self) -> io::Result<()>;
+}
+
+/// Syncs the volume that is mounted at this path, and mounts a view of it. The calling thread gets a mount namespace of its
+/// own, and the view lasts as long as that. `None` if the path is no volume, or its server is of a release without views.
+pub type OpenView = fn(&Path) -> io::Result<Option<Box<dyn FrozenView>>>;
+
 /// The file with the number of bytes that should be free.
 pub struct SpaceRequests(PathBuf);
 

@@ -4,7 +4,7 @@ use crate::{
     buffer::{Blocks, Buffer},
     error::checked,
 };
-use rustix::event::{EventfdFlags, eventfd};
+use rustix::event::{EventfdFlags, PollFd, PollFlags, eventfd, poll};
 use std::{
     collections::BTreeMap,
     fs::File,
@@ -112,6 +112,18 @@ impl<T> Aio<T> {
         })?;
         self.running.insert(self.next_id, Running { purpose, transfer, length, since: Instant::now() });
         Ok(())
+    }
+
+    /// Waits for all operations, or for the first error.
+    pub fn finish_all(&mut self) -> io::Result<Vec<(T, Transfer)>> {
+        let mut finished = Vec::new();
+        while self.running() > 0 {
+            rustix::io::retry_on_intr(|| poll(&mut [PollFd::new(&self.signal, PollFlags::IN)], None))?;
+            for (purpose, result) in self.completed()? {
+                finished.push((purpose, result?));
+            }
+        }
+        Ok(finished)
     }
 
     /// The operations that have completed. Doesn't wait.

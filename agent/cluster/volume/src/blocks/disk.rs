@@ -1,13 +1,16 @@
 //! Carries out operations on the image: concurrently where `Operation::must_follow` permits it, with results in order.
 
-use super::aio::{self, Aio, Transfer};
+use super::{
+    aio::{self, Aio, Transfer},
+    sides::Sides,
+};
 use crate::{
     buffer::{Blocks, Buffer},
     image::{BLOCK_BYTES, DATA_OFFSET, Image, has_shrunk},
 };
 use aws_lc_rs::digest::{SHA256, digest};
-use cluster_core::volume::{Digest, Extent, IoId, LinkId, Operation, Output};
-use std::{collections::VecDeque, io, os::fd::OwnedFd};
+use cluster_core::volume::{Digest, Extent, IoId, LinkId, Operation, Output, SideOperation, side::Kept};
+use std::{collections::VecDeque, fs::File, io, os::fd::OwnedFd};
 
 /// The rest of the kernel's queue is for the service's reads.
 const STARTED_MAX: usize = aio::DEPTH / 2;
@@ -43,10 +46,13 @@ struct Queued {
     operation: Operation<Blocks>,
     client: Client,
     output: Option<Output<Blocks>>,
+    /// It has begun before its turn.
+    is_early: bool,
 }
 
 pub struct Disk {
     pub image: Image,
+    pub sides: Sides,
     aio: Aio<Purpose>,
     queue: VecDeque<Queued>,
     queued_bytes: usize,
@@ -54,6 +60,8 @@ pub struct Disk {
     first: usize,
     /// How many operations at the front of the queue have been started.
     started: usize,
+    /// The operations on side files in the queue, other than saves. A save must not pass them.
+    side_barriers: usize,
     has_unsynced_writes: bool,
     reads: VecDeque<Done>,
     error: Option<io::Error>,
@@ -62,14 +70,17 @@ pub struct Disk {
 }
 
 impl Disk {
-    pub fn new(image: Image) -> io::Result<Self> {
+    pub fn new(image: Image, undo_log: Option<File>) -> io::Result<Self> {
+        let aio = Aio::new()?;
         Ok(Self {
+            sides: Sides::new(&image.file, undo_log, aio.signal.try_clone()?)?,
             image,
-            aio: Aio::new()?,
+            aio,
             queue: VecDeque::new(),
             queued_bytes: 0,
             first: 0,
             started: 0,
+            side_barriers: 0,
             // An earlier process may have left some.
             has_unsynced_writes: true,
             reads: VecDeque::new(),
@@ -89,12 +100,23 @@ impl Disk {
     }
 
     pub fn waits_s(&self) -> u64 {
-        self.aio.oldest_start().map_or(0, |since| since.elapsed().as_secs())
+        let starts = self.aio.oldest_start().into_iter().chain(self.sides.oldest_save());
+        starts.min().map_or(0, |since| since.elapsed().as_secs())
     }
 
     pub fn push(&mut self, operation: Operation<Blocks>, client: Client) {
         self.queued_bytes += written_bytes(&operation);
-        self.queue.push_back(Queued { operation, client, output: None });
+        let mut queued = Queued { operation, client, output: None, is_early: false };
+        match &queued.operation {
+            Operation::Side(save @ SideOperation::Save(..)) if self.side_barriers == 0 => {
+                queued.is_early = true;
+                queued.output = self.sides.start(self.first + self.queue.len(), save.clone()).map(output_of);
+            }
+            Operation::Side(SideOperation::Save(..)) => {}
+            Operation::Side(_) => self.side_barriers += 1,
+            _ => {}
+        }
+        self.queue.push_back(queued);
     }
 
     /// A read of the service needs no place in the order: it must only see the writes that have been answered.
@@ -109,7 +131,7 @@ impl Disk {
         self.spare_buffers.truncate(SPARE_BUFFERS_MAX);
     }
 
-    /// Takes the results from the kernel.
+    /// Takes the results from the kernel, and from the threads of side files.
     pub fn collect(&mut self) -> io::Result<()> {
         for (purpose, result) in self.aio.completed()? {
             match (purpose, result) {
@@ -128,6 +150,12 @@ impl Disk {
                 }
             }
         }
+        while let Some((number, result)) = self.sides.next_outcome() {
+            match result {
+                Ok(kept) => self.queue[number - self.first].output = Some(output_of(kept)),
+                Err(error) => self.error = Some(error),
+            }
+        }
         Ok(())
     }
 
@@ -142,18 +170,22 @@ impl Disk {
         if self.error.is_some() {
             return self.abandon();
         }
-        let output = self.queue.front_mut()?.output.take()?;
+        let output = self.queue.front_mut().filter(|_| self.started > 0)?.output.take()?;
         let queued = self.queue.pop_front()?;
         self.first += 1;
         self.started -= 1;
         self.queued_bytes -= written_bytes(&queued.operation);
+        if matches!(&queued.operation, Operation::Side(side) if !matches!(side, SideOperation::Save(..))) {
+            self.side_barriers -= 1;
+        }
         Some(Done::Operation(queued.client, output))
     }
 
     fn abandon(&mut self) -> Option<Done> {
-        let error = self.error.take_if(|_| self.aio.running() == 0)?;
+        let error = self.error.take_if(|_| self.aio.running() == 0 && self.sides.is_idle())?;
         self.queue.clear();
         self.started = 0;
+        self.side_barriers = 0;
         self.queued_bytes = 0;
         self.has_unsynced_writes = true;
         Some(Done::Failed(error))
@@ -188,6 +220,13 @@ impl Disk {
                 return self.aio.submit(&self.image.file, 0, Transfer::Sync, purpose);
             }
             Operation::Sync => {}
+            Operation::Side(_) if self.queue[position].is_early => return Ok(()),
+            Operation::Side(operation) => {
+                self.has_unsynced_writes |= operation == SideOperation::RollBack;
+                self.queue[position].output =
+                    self.sides.start(self.first + position, operation).map(output_of);
+                return Ok(());
+            }
             // These two are rare, and so they are written at once.
             Operation::SetStamp { region, stamp } => {
                 self.has_unsynced_writes = true;
@@ -214,6 +253,13 @@ impl Disk {
 
 const fn offset_of(extent: &Extent) -> u64 {
     DATA_OFFSET + extent.start * BLOCK_BYTES
+}
+
+const fn output_of(kept: Kept) -> Output<Blocks> {
+    match kept {
+        Kept::Valid => Output::Done,
+        Kept::Abandoned => Output::Abandoned,
+    }
 }
 
 fn written_bytes(operation: &Operation<Blocks>) -> usize {

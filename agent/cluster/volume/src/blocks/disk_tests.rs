@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::image::REGION_BYTES;
-use cluster_core::volume::{Content, Stamp};
+use cluster_core::volume::{Content, Side, Stamp};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 const BLOCK: usize = BLOCK_BYTES as usize;
@@ -13,7 +13,7 @@ fn disk() -> Disk {
     // /tmp may be a tmpfs without direct I/O. The open file outlives its directory.
     let directory = tempfile::tempdir_in("/var/tmp").unwrap();
     let image = Image::create(&directory.path().join("db.img"), 7, Content::Inconsistent, REGION_BYTES);
-    Disk::new(image.unwrap()).unwrap()
+    Disk::new(image.unwrap(), Some(tempfile::tempfile_in(directory.path()).unwrap())).unwrap()
 }
 
 fn write(extent: Extent, byte: u8) -> Operation<Blocks> {
@@ -30,7 +30,7 @@ fn finish(disk: &mut Disk) -> Vec<Done> {
     let mut results = Vec::new();
     loop {
         results.extend(std::iter::from_fn(|| disk.advance()));
-        if disk.aio.running() == 0 {
+        if disk.aio.running() == 0 && disk.sides.is_idle() {
             return results;
         }
         let ready = poll(&mut [PollFd::new(disk.signal(), PollFlags::IN)], Some(&PATIENCE)).unwrap();
@@ -125,4 +125,41 @@ fn a_full_queue_has_no_room_until_it_is_written() {
     assert!(!disk.has_room());
     finish(&mut disk);
     assert!(disk.has_room());
+}
+
+/// Saves both pieces that the blocks 15 and 16 are in, and overwrites these blocks.
+fn saved_write(side: Side, byte: u8) -> [Operation<Blocks>; 2] {
+    [Operation::Side(SideOperation::Save(side, 0..32)), write(15..17, byte)]
+}
+
+#[test]
+fn a_rollback_restores_what_the_writes_before_the_log_have_left() {
+    let mut disk = disk();
+    push_all(&mut disk, [write(14..16, 1), Operation::Side(SideOperation::BeginUndo { id: 7 })]);
+    push_all(&mut disk, saved_write(Side::Undo, 2));
+    push_all(
+        &mut disk,
+        [Operation::Read(14..17), Operation::Side(SideOperation::RollBack), Operation::Read(14..17)],
+    );
+    let results = finish(&mut disk);
+    assert_eq!([first_bytes(&results[4]), first_bytes(&results[6])], [[1, 2, 2], [1, 1, 0]]);
+}
+
+#[test]
+fn a_view_that_fails_tells_its_reader_and_lets_the_write_proceed() {
+    use std::{io::Read as _, os::unix::net::UnixStream};
+    let mut disk = disk();
+    let (reader, mut other_end) = UnixStream::pair().unwrap();
+    let [saved, marks] = ["/dev/full"; 2].map(|path| File::options().write(true).open(path).unwrap());
+    let files = super::super::side::ViewFiles { saved, marks, reader: reader.into() };
+    disk.sides.prepare_view(&disk.image.file, files).unwrap();
+    push_all(&mut disk, [Operation::Side(SideOperation::BeginView)]);
+    push_all(&mut disk, saved_write(Side::View, 2));
+    push_all(&mut disk, [Operation::Read(15..16)]);
+    let results = finish(&mut disk);
+    assert!(matches!(results[1], Done::Operation(_, Output::Abandoned)));
+    assert_eq!(first_bytes(&results[3]), [2]);
+    let mut heard = String::new();
+    other_end.read_to_string(&mut heard).unwrap();
+    assert!(heard.starts_with("\"Begun\"\n{\"Ended\":"), "{heard}");
 }

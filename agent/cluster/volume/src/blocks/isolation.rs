@@ -15,13 +15,18 @@ pub fn isolate() {
     // A write beyond a limit on the size of files is an I/O error like any other.
     // SAFETY: numbers only.
     unsafe { libc::signal(libc::SIGXFSZ, libc::SIG_IGN) };
-    // Memory that the kernel allocates for this process isn't freed by writing to a volume.
-    // SAFETY: numbers only.
-    unsafe { libc::prctl(PR_SET_IO_FLUSHER, 1_usize, 0_usize, 0_usize, 0_usize) };
     // The guard has reported what isn't permitted.
     let _reported = holdfast_guard::guard::harden::harden("volume");
     #[cfg(target_env = "gnu")]
     reserve_heap();
+    avoid_own_file_system();
+}
+
+/// The least that a process needs which serves the blocks of a file system.
+pub fn avoid_own_file_system() {
+    // Memory that the kernel allocates for this process isn't freed by writing to a volume.
+    // SAFETY: numbers only.
+    unsafe { libc::prctl(PR_SET_IO_FLUSHER, 1_usize, 0_usize, 0_usize, 0_usize) };
     let _not_permitted = leave_mounts();
 }
 
@@ -32,6 +37,7 @@ fn reserve_heap() {
     const RESERVE_BYTES: usize = 20 << 20;
     // SAFETY: numbers only.
     unsafe {
+        libc::mallopt(libc::M_ARENA_MAX, 1);
         libc::mallopt(libc::M_MMAP_MAX, 0);
         libc::mallopt(libc::M_TRIM_THRESHOLD, libc::c_int::MAX);
     }

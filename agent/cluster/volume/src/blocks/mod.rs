@@ -1,17 +1,21 @@
 //! `holdfast volume-io`: connects the protocol of `cluster_core::volume` to FUSE, the image and the other copies.
 //!
-//! It has one thread, so that a request passes no other thread on its way to the disk and the network.
+//! One thread does that, so that a request passes no other thread on its way to the disk and the network. Only side files
+//! have threads of their own.
 
 mod aio;
 mod connection;
 mod disk;
 pub mod fuse;
 mod guards;
-mod isolation;
+pub mod isolation;
 mod network;
 mod parent;
+mod side;
+mod sides;
 mod trust;
 mod verify;
+mod views;
 pub mod wire;
 
 use crate::{
@@ -20,6 +24,7 @@ use crate::{
     error::{Context as _, Error},
     image::{self, BLOCK_BYTES, CHUNK_BLOCKS, Image},
     say, settings,
+    side_file::{self, PIECE_BLOCKS},
 };
 use cluster_core::{
     ids::NodeId,
@@ -40,12 +45,12 @@ use rustix::{
 use std::{
     fs::File,
     io,
-    net::TcpListener,
-    os::{fd::FromRawFd as _, unix::net::UnixListener},
+    os::fd::{FromRawFd, RawFd},
     time::{Duration, Instant},
 };
 use trust::Trust;
 use verify::Verifier;
+use views::Views;
 use wire::Frame;
 
 /// A slow verification compares one chunk at each tick: 5 MiB a second.
@@ -57,19 +62,9 @@ const BACKLOG_BLOCKS: u64 = (7 << 20) / BLOCK_BYTES;
 
 pub fn run() -> Result<(), Error> {
     let startup: Startup = settings::from_environment()?;
-    // SAFETY: the server has passed these descriptors, and nothing else in this process owns them.
-    let (file, fuse, listener, guards) = unsafe {
-        (
-            File::from_raw_fd(startup.image),
-            File::from_raw_fd(startup.fuse),
-            TcpListener::from_raw_fd(startup.listener),
-            UnixListener::from_raw_fd(startup.guards),
-        )
-    };
     isolation::isolate();
-    let image = Image::from_file(file, &startup.path)?;
-    let mut process =
-        Process::new(startup.node, image, fuse, listener, guards).to("start the I/O of the volume")?;
+    let image = Image::from_file(inherited(startup.image), &startup.path)?;
+    let mut process = Process::new(&startup, image).to("start the I/O of the volume")?;
     match process.serve() {
         // The server has aborted the connection of FUSE.
         Err(error) if error.raw_os_error() == Some(libc::ENODEV) => Ok(()),
@@ -77,11 +72,18 @@ pub fn run() -> Result<(), Error> {
     }
 }
 
+/// Takes a descriptor of `Startup`. Each is taken once.
+pub fn inherited<T: FromRawFd>(descriptor: RawFd) -> T {
+    // SAFETY: the server has passed it, and nothing else in this process owns it.
+    unsafe { T::from_raw_fd(descriptor) }
+}
+
 struct Process {
     /// This and `guards` are the first fields, so that they are closed before anything waits for a disk that may hang.
     fuse: Fuse,
     guards: Guards,
     network: Network,
+    views: Views,
     parent: Parent,
     disk: Disk,
     node: NodeId,
@@ -94,25 +96,37 @@ struct Process {
 }
 
 impl Process {
-    fn new(
-        node: NodeId,
-        image: Image,
-        fuse: File,
-        listener: TcpListener,
-        guards: UnixListener,
-    ) -> io::Result<Self> {
+    fn new(startup: &Startup, mut image: Image) -> io::Result<Self> {
+        let fuse: File = inherited(startup.fuse);
         rustix::io::ioctl_fionbio(&fuse, true)?;
-        let layout = image::layout(image.capacity_bytes);
-        let settings = Settings { layout, quiet_after: QUIET_AFTER, backlog_max: BACKLOG_BLOCKS };
+        image.infer_age()?;
+        let settings = Settings {
+            layout: image::layout(image.capacity_bytes),
+            quiet_after: QUIET_AFTER,
+            backlog_max: BACKLOG_BLOCKS,
+            piece_blocks: PIECE_BLOCKS,
+            first_undo_id: rand::random(),
+        };
+        let log_file: Option<File> = startup.undo_log.map(inherited);
+        let log = log_file.as_ref().and_then(|file| {
+            side_file::read_log(file, image.capacity_bytes)
+                .inspect_err(|error| say(format_args!("can't read the undo log: {error}")))
+                .ok()?
+        });
         let mut effects = Vec::new();
         Ok(Self {
-            server: Server::open(settings, image.label.header, image.stamps()?, &mut effects),
+            server: Server::open(settings, image.label.header, image.stamps()?, log, &mut effects),
             fuse: Fuse::new(fuse),
-            guards: Guards::new(guards)?,
-            network: Network::new(listener)?,
+            guards: Guards::new(inherited(startup.guards))?,
+            network: Network::new(inherited(startup.listener))?,
+            views: Views::new(
+                inherited(startup.views),
+                inherited(startup.directory),
+                inherited(startup.image_for_views),
+            )?,
             parent: Parent::new()?,
-            disk: Disk::new(image)?,
-            node,
+            disk: Disk::new(image, log_file)?,
+            node: startup.node,
             effects,
             stream: None,
             verifier: None,
@@ -124,7 +138,7 @@ impl Process {
     fn serve(&mut self) -> io::Result<()> {
         loop {
             let ready = self.wait()?;
-            let ([has_commands, has_requests, has_results, has_guards], sockets) =
+            let ([has_commands, has_requests, has_results, has_guards, has_reader], sockets) =
                 ready.split_first_chunk().expect("they are polled");
             self.network.receive(sockets);
             if *has_commands {
@@ -137,6 +151,9 @@ impl Process {
             }
             if *has_guards {
                 self.guards.accept(&self.fuse.device);
+            }
+            if *has_reader {
+                self.serve_view();
             }
             if *has_results {
                 self.disk.collect()?;
@@ -159,6 +176,7 @@ impl Process {
             PollFd::new(&self.fuse.device, if has_room { PollFlags::IN } else { PollFlags::empty() }),
             PollFd::new(self.disk.signal(), PollFlags::IN),
             PollFd::new(&self.guards.listener, PollFlags::IN),
+            self.views.interest(),
         ];
         interests.extend(self.network.interests(has_room));
 
@@ -186,6 +204,20 @@ impl Process {
         Ok(())
     }
 
+    fn serve_view(&mut self) {
+        if self.views.has_reader() {
+            self.views.answer();
+            if !self.views.has_reader() {
+                self.step(Event::EndView);
+            }
+        } else if let Some(files) =
+            self.views.accept(self.server.may_begin_view(), self.disk.image.capacity_bytes)
+            && self.disk.sides.prepare_view(&self.disk.image.file, files).is_ok()
+        {
+            self.step(Event::BeginView);
+        }
+    }
+
     /// Handles all results and messages, and those that they cause at once.
     fn settle(&mut self) {
         loop {
@@ -204,6 +236,7 @@ impl Process {
 
     fn step(&mut self, event: Event<Blocks>) {
         self.server.step(holdfast_common::clock::raw(), event, &mut self.effects);
+        self.disk.image.set_current(self.server.is_current());
         for effect in self.effects.drain(..) {
             match effect {
                 Effect::Disk(operation) => self.disk.push(operation, Client::Protocol),
@@ -235,6 +268,7 @@ impl Process {
                 Err(error) => say(error),
             },
             Command::Reserves(nodes) => self.step(Event::Reserves(nodes)),
+            Command::KeepsUndoLog(keeps) => self.step(Event::KeepsUndoLog(keeps)),
             Command::Grown { capacity_bytes } => {
                 image.capacity_bytes = capacity_bytes;
                 self.step(Event::Grown { blocks: capacity_bytes / BLOCK_BYTES });
@@ -339,6 +373,7 @@ impl Process {
         IoReport {
             status: self.server.status(),
             stream: self.stream.map_or(Stream::Absent, |(_, stream)| stream),
+            behind_since: self.disk.image.behind_since(),
             capacity_bytes: self.disk.image.capacity_bytes,
             waits_s: self.fuse.waits_s(),
             disk_waits_s: self.disk.waits_s(),

@@ -39,7 +39,7 @@ use std::{
 use users::Users;
 
 /// The directory in the file system that the service sees. The root has `lost+found`, which confuses some programs.
-const DATA: &str = "data";
+pub const DATA: &str = "data";
 const CARE_EVERY: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// A synchronous mount doesn't cover writes through `mmap`.

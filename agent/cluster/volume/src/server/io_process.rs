@@ -10,7 +10,8 @@ use crate::{
     error::{Context as _, Error, checked, if_exists},
     filesystem::mount::FuseMount,
     image::{self, Image, Label},
-    settings::{RunDirectory, Settings, VARIABLE},
+    say,
+    settings::{RunDirectory, Settings, own_program},
 };
 use cluster_core::{
     ids::NodeId,
@@ -26,10 +27,14 @@ use std::{
     net::TcpListener,
     os::{
         fd::AsRawFd as _,
-        unix::{fs::MetadataExt as _, net::UnixListener, process::CommandExt as _},
+        unix::{
+            fs::{MetadataExt as _, OpenOptionsExt as _},
+            net::UnixListener,
+            process::CommandExt as _,
+        },
     },
     path::Path,
-    process::{self, Child, ChildStdin, Stdio},
+    process::{Child, ChildStdin, Stdio},
     sync::{
         Arc,
         mpsc::{self, Receiver, Sender, TryRecvError},
@@ -60,6 +65,7 @@ pub struct IoProcess {
     sent_peers: Option<Peers>,
     sent_order: Option<Order>,
     sent_reserves: BTreeSet<NodeId>,
+    keeps_undo_log: bool,
     sent_verification: u64,
     verifies_slowly: bool,
     child: Option<Child>,
@@ -74,7 +80,10 @@ impl IoProcess {
         path: &Path,
     ) -> Result<Self, Error> {
         let fuse = FuseMount::new(run)?;
-        let guards = listen_for_guards(&run.io_socket())?;
+        let (guards, views) = (listen(&run.io_socket())?, listen(&run.views())?);
+        let image_for_views = image::open_for_reading(path)?;
+        let directory = File::open(&settings.images).at("open", &settings.images)?;
+        let undo_log = open_undo_log(&settings.undo_log(), &directory).inspect_err(|error| say(error)).ok();
         let mut child = spawn(&Startup {
             node: settings.node,
             path: path.to_owned(),
@@ -82,6 +91,10 @@ impl IoProcess {
             fuse: fuse.device.as_raw_fd(),
             listener: listener.as_raw_fd(),
             guards: guards.as_raw_fd(),
+            views: views.as_raw_fd(),
+            image_for_views: image_for_views.as_raw_fd(),
+            directory: directory.as_raw_fd(),
+            undo_log: undo_log.as_ref().map(File::as_raw_fd),
         })?;
         let (input, output) = child.stdin.take().zip(child.stdout.take()).expect("both are pipes");
         let (commands, to_write) = mpsc::channel();
@@ -100,6 +113,7 @@ impl IoProcess {
             report: IoReport {
                 status: Status::Pending,
                 stream: Stream::Absent,
+                behind_since: image.label.behind_since,
                 capacity_bytes: image.capacity_bytes,
                 waits_s: 0,
                 disk_waits_s: 0,
@@ -119,6 +133,7 @@ impl IoProcess {
             sent_peers: None,
             sent_order: None,
             sent_reserves: BTreeSet::new(),
+            keeps_undo_log: false,
             sent_verification: 0,
             verifies_slowly: false,
             child: Some(child),
@@ -193,6 +208,12 @@ impl IoProcess {
         }
     }
 
+    pub fn set_keeps_undo_log(&mut self, keeps: bool) {
+        if std::mem::replace(&mut self.keeps_undo_log, keeps) != keeps {
+            self.send(Command::KeepsUndoLog(keeps));
+        }
+    }
+
     pub fn set_peers(&mut self, peers: Peers) {
         if self.sent_peers.as_ref() != Some(&peers) {
             self.sent_peers = Some(peers.clone());
@@ -245,26 +266,29 @@ impl Drop for IoProcess {
     }
 }
 
-fn listen_for_guards(socket: &Path) -> Result<UnixListener, Error> {
+/// The file is empty unless the copy catches up. A copy works without it.
+fn open_undo_log(path: &Path, directory: &File) -> Result<File, Error> {
+    let is_new = !path.exists();
+    let mut options = File::options();
+    options.read(true).write(true).create(true).truncate(false).mode(0o600).custom_flags(libc::O_DIRECT);
+    let file = options.open(path).at("open", path)?;
+    if is_new {
+        directory.sync_all().at("sync", path)?;
+    }
+    Ok(file)
+}
+
+fn listen(socket: &Path) -> Result<UnixListener, Error> {
     if_exists(fs::remove_file(socket)).at("remove", socket)?;
     UnixListener::bind(socket).at("listen at", socket)
 }
 
 fn spawn(startup: &Startup) -> Result<Child, Error> {
-    // This build, even if the package has been upgraded meanwhile.
-    let mut command = process::Command::new("/proc/self/exe");
-    command.arg0("holdfast").arg(IO_COMMAND).stdin(Stdio::piped()).stdout(Stdio::piped());
-    command.env(VARIABLE, serde_json::to_string(startup).to("start the I/O process")?);
-    let inherited = [startup.image, startup.fuse, startup.listener, startup.guards];
-    // SAFETY: both calls are safe between fork and exec, and get only numbers.
-    unsafe {
-        command.pre_exec(move || {
-            // A server that is killed keeps its pipes open while one of its threads waits for the volume.
-            checked(libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL))?;
-            inherited.iter().try_for_each(|fd| checked(libc::fcntl(*fd, libc::F_SETFD, 0)).map(drop))
-        });
-    }
-    command.spawn().to("start the I/O process")
+    let mut command = own_program(IO_COMMAND, startup, startup.descriptors())?;
+    // A server that is killed keeps its pipes open while one of its threads waits for the volume.
+    // SAFETY: the call is safe between fork and exec, and gets only numbers.
+    unsafe { command.pre_exec(|| checked(libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL)).map(drop)) };
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().to("start the I/O process")
 }
 
 fn write_commands(commands: &Receiver<Command>, mut input: ChildStdin) -> std::io::Result<()> {

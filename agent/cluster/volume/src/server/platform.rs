@@ -148,6 +148,8 @@ impl LocalCopy {
                 capacity_limit_bytes: own_image
                     .filter(|_| orders.spec.size_bytes.is_none())
                     .map_or(0, |_| self.capacity_limit.of(self.store.path())),
+                behind_since: own_image.and_then(|process| process.report.behind_since),
+                undoes_to: own_image.and_then(|process| process.image().undoes_to()),
                 cannot_grow: process.is_some_and(|process| process.growth.setback.error().is_some()),
             }),
             ..ServerReport::default()
@@ -180,6 +182,7 @@ impl Platform for LocalCopy {
         process.update()?;
         if orders.volume.system == Some(process.label.system) {
             process.set_reserves(&orders.volume.reserves);
+            process.set_keeps_undo_log(orders.volume.keeps_undo_log);
             process.set_peers(Peers {
                 addresses: orders.volume.peers.clone(),
                 secret: orders.general.secret.clone(),

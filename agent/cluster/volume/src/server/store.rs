@@ -8,7 +8,7 @@ use crate::{
     error::{Context as _, Error, if_exists},
     host,
     image::{Image, Label},
-    settings::{RunDirectory, Settings},
+    settings::{RunDirectory, Settings, UNDO_EXTENSION},
 };
 use cluster_core::{
     ids::Generation,
@@ -162,6 +162,7 @@ impl Store {
             Err(Error::DamagedImage(_)) => return Ok(()),
             other => other?,
         };
+        let _has_none = fs::rename(former.with_extension(UNDO_EXTENSION), self.settings.undo_log());
         self.install_from(&former)
     }
 

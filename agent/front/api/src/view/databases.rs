@@ -179,5 +179,10 @@ fn server(database: &Database<'_>, node: NodeId) -> v1::DatabaseServer {
         delay_ms: standby.and_then(|standby| standby.pace.delay_ms.max(standby.pace.round_trip_ms)),
         round_trip_ms: standby.and_then(|standby| standby.pace.round_trip_ms),
         reserve: database.is_reserve(node),
+        usable_data_at: database
+            .volume()
+            .filter(|volume| volume.is_usable(node))
+            .and_then(|volume| volume.behind_since(node))
+            .map(timestamp),
     }
 }

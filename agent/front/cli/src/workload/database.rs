@@ -5,7 +5,7 @@ use crate::{
     error::CliError,
     session::Session,
     table::{Cell, Table},
-    text::{NOTHING, RenderContext, Tone, absolute, or_dash, span, word},
+    text::{NOTHING, RenderContext, Tone, absolute, ago, or_dash, span, word},
 };
 use clap::Args;
 use holdfast_proto::v1::{
@@ -296,10 +296,13 @@ pub fn servers(database: &Database, confirms: &str, view: RenderContext) -> Stri
         let delay = server
             .delay_ms
             .map(|ms| if ms == 0 { "delay under 1 ms".to_owned() } else { format!("delay {ms} ms") });
+        let usable =
+            server.usable_data_at.as_ref().map(|at| format!("has usable data of {}", ago(Some(at), view)));
         let notes: Vec<&str> = notes
             .into_iter()
             .filter_map(|(holds, note)| holds.then_some(note))
             .chain(delay.as_deref())
+            .chain(usable.as_deref())
             .chain(kept.as_deref())
             .collect();
         let tone = if matches!(server.role(), ServerRole::Primary | ServerRole::Standby) {

@@ -1,6 +1,7 @@
 //! Backs up the data directory: while the instance runs, after it ended, and after a move left the data behind.
 
 mod file_errors;
+mod frozen;
 pub(super) mod hook;
 mod retention;
 pub(super) mod stream;
@@ -12,6 +13,7 @@ use crate::{
     output,
     restic::{Restic, process::Job, repository::Repository},
 };
+use holdfast_common::mounts::volume::OpenView;
 use std::{
     fs, thread,
     time::{Duration, Instant},
@@ -35,6 +37,11 @@ const LAST_OPENS_WITHIN: Duration = Duration::from_secs(20);
 /// # Errors
 /// There is no new snapshot, except after an error of the `after` hook, or of the removal of old snapshots.
 pub fn backup(settings: &Settings) -> Result<Option<Snapshot>, DataError> {
+    backup_with(settings, |_| Ok(None))
+}
+
+/// The same, but a volume is read from a view.
+pub(crate) fn backup_with(settings: &Settings, open_view: OpenView) -> Result<Option<Snapshot>, DataError> {
     let restic = Restic::new(settings)?;
     let directory = Directory::find(settings)?;
     check_mounted(settings, &directory)?;
@@ -45,8 +52,9 @@ pub fn backup(settings: &Settings) -> Result<Option<Snapshot>, DataError> {
         return Ok(None);
     }
     let (restic, _work) = prepare(&restic, &directory)?;
-    let source = if settings.before.is_some() { Source::Dump(jiff::Timestamp::now()) } else { Source::InUse };
-    let taken = hook::before(settings, &directory).and_then(|()| write_regular(&restic, &directory, source));
+    let source = if settings.before.is_some() { Source::AsOf(jiff::Timestamp::now()) } else { Source::InUse };
+    let taken = hook::before(settings, &directory)
+        .and_then(|()| write_regular(&restic, &directory, source, open_view));
     let after = hook::after(settings, &directory);
     let Some(summary) = taken? else { return after.map(|()| None) };
     let (snapshot, all) = finish(&restic, &directory, &summary)?;
@@ -65,12 +73,14 @@ fn write_regular(
     restic: &Restic<'_>,
     directory: &Directory,
     source: Source,
+    open_view: OpenView,
 ) -> Result<Option<Summary>, DataError> {
     if restic.settings.stream.is_none() && !has_content(restic, directory)? {
         return Ok(None);
     }
     let attempt = || match &restic.settings.stream {
         Some(command) => stream::write(restic, command),
+        None if restic.settings.is_volume => frozen::write_view(restic, directory, source, open_view),
         None => write(restic, directory, &Snapshot::tags(restic.settings), source),
     };
     match attempt() {

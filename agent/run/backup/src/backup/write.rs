@@ -28,7 +28,7 @@ const TAGGED_WITHIN: Duration = Duration::from_secs(30);
 /// The last line of `restic backup --json`.
 #[derive(Deserialize)]
 pub(crate) struct Summary {
-    snapshot_id: String,
+    pub snapshot_id: String,
     total_bytes_processed: u64,
 }
 
@@ -54,8 +54,8 @@ enum Format {
 pub(crate) enum Source {
     /// The files of a service that runs.
     InUse,
-    /// The same with a dump that began at this time. Later writes may be missing in the dump.
-    Dump(Timestamp),
+    /// The same with a dump or in a view that began at this time. Later writes may be missing.
+    AsOf(Timestamp),
     /// The files of a service that had ended by this time. All are read, since writes to a mapped file may not change
     /// its times.
     Ended(Timestamp),
@@ -107,7 +107,7 @@ fn try_write(
     }
     args.push(format!("--host={}", restic.settings.node).into());
     args.push(format!("--tag={tags}").into());
-    if let Source::Dump(time) | Source::Ended(time) = source {
+    if let Source::AsOf(time) | Source::Ended(time) = source {
         args.push(time_option(time).into());
     }
     if matches!(source, Source::Ended(_)) {

@@ -136,7 +136,7 @@ fn main() -> ExitCode {
     if let [_, data, command] = arguments.as_slice()
         && data == "data"
     {
-        return holdfast_backup::main(command);
+        return holdfast_backup::main(command, |_| Ok(None));
     }
     let arguments = Arguments::from_args();
     let mut trials = vec![Trial::test("only_a_restored_copy_replaces_the_database", || {

@@ -9,6 +9,7 @@ mod level_4;
 mod replacement;
 mod size;
 mod story;
+mod usable;
 
 use super::{
     orders::{Task, VolumeOrders},
@@ -31,6 +32,7 @@ use crate::{
         what_if::{self, Fault, Situation, Step},
     },
     text::{Text, catalogue::volumes},
+    time::WallTime,
     timing::LAN,
 };
 use std::collections::BTreeMap;

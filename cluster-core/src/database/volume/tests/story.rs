@@ -30,6 +30,9 @@ pub struct Host {
     pub space_request: Option<SpaceRequest>,
     pub verification: Option<Verification>,
     pub is_of_earlier_release: bool,
+    pub behind_since: Option<WallTime>,
+    /// What an undo log makes of its inconsistent image.
+    pub undoes_to: Option<DataMark>,
     /// The further directories that it has mounted.
     also: Vec<String>,
     /// The volumes that it has seen.
@@ -93,7 +96,12 @@ impl Host {
     /// Carries out the duty of its server. `None`: there is nothing new to report.
     fn step(&mut self, volume: &Volume<'_>, node: NodeId, duty: Duty) -> Option<ServerReport> {
         let orders = volume.orders(node);
+        if matches!(duty, Duty::Lead(Lead { may_lack_commits: true, .. })) {
+            self.image = self.undoes_to.take().or(self.image);
+        }
         let mut report = VolumeReport {
+            behind_since: self.behind_since,
+            undoes_to: self.undoes_to.map(|data| data.generation),
             usage: self.usage,
             is_corrupt: self.is_corrupt,
             is_frozen: self.is_frozen,

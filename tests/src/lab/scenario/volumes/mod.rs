@@ -1,5 +1,6 @@
 //! Replicated data directories, under a service that numbers its rows (`writers.py`).
 
+pub mod backups;
 pub mod faults;
 pub mod life;
 pub mod operator;

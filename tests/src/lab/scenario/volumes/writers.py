@@ -45,6 +45,24 @@ class Rows:
         os.fdatasync(self.file)
 
 
+class Pair:
+    """Two counters, the first of which is at most one ahead. A backup reads large files between them."""
+
+    def __init__(self) -> None:
+        for name in "mn":
+            (DATA / name).write_bytes(os.urandom(8 << 20))
+        self.files = [os.open(DATA / name, os.O_RDWR | os.O_CREAT) for name in "az"]
+        os.fsync(os.open(DATA, os.O_RDONLY))
+
+    def count(self) -> int:
+        return int(os.pread(self.files[1], 12, 0) or 0)
+
+    def append(self, number: int) -> None:
+        for file in self.files:
+            os.pwrite(file, b"%012d" % (number + 1), 0)
+            os.fdatasync(file)
+
+
 class Sqlite:
     FILE = "sqlite"
     SETTINGS = "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL;"
@@ -121,7 +139,8 @@ class Mariadb:
 
 
 def write(kind: str) -> None:
-    storage = {"rows": Rows, "sqlite": Sqlite, "journal": SqliteWithJournal, "git": Git, "mariadb": Mariadb}[kind]()
+    kinds = {"rows": Rows, "pair": Pair, "sqlite": Sqlite, "journal": SqliteWithJournal, "git": Git, "mariadb": Mariadb}
+    storage = kinds[kind]()
     confirmed = os.open(RESULTS / f"{kind}.confirmed", os.O_WRONLY | os.O_CREAT)
     number, expected = storage.count(), os.fstat(confirmed).st_size
     if number < expected:
