@@ -146,10 +146,10 @@ impl Restic<'_> {
         self.lock.is_some() && lock.hostname == self.holder
     }
 
-    /// One server at a time writes the snapshots of a database, and the former one is stopped. It can't remove its lock
-    /// if its host was reset. An exclusive lock stays, because its holder may still be deleting data.
+    /// One server at a time writes the snapshots of a database or a volume, and the former one is stopped. It can't remove
+    /// its lock if its host was reset. An exclusive lock stays, because its holder may still be deleting data.
     fn is_of_former_writer(&self, lock: &Lock) -> bool {
-        self.settings.is_dump && !lock.exclusive && lock.hostname.contains(OURS)
+        (self.settings.is_dump || self.settings.is_volume) && !lock.exclusive && lock.hostname.contains(OURS)
     }
 
     /// Whether the process that had the lock has exited, or its work is no longer wanted.
