@@ -100,9 +100,10 @@ impl<'l> Planned<'l> {
 
     /// A give-back would leave out a directory that its lender no longer mounts.
     fn check_lent_directories(&self, spec: &WorkloadSpec) -> Checked {
-        let Some(present) = self.ledger.workloads.get(&spec.name).filter(|_| spec.runs_as_compose()) else {
+        if !spec.runs_as_compose() {
             return Ok(());
-        };
+        }
+        let Some(present) = self.ledger.workloads.get(&spec.name) else { return Ok(()) };
         let mounts = |lender: &WorkloadSpec, path: &str| {
             let places = lender.compose().into_iter().flat_map(|project| project.directories.values());
             let data = Path::new(lender.data_directory().unwrap_or_default());
