@@ -123,7 +123,24 @@ impl World {
             self.verdict(&self.instances_with_long_lease())?;
             self.run_until(closed_by);
         }
+        self.let_last_entry_spread();
         self.violation.clone().map_or_else(|| self.verdict(&[]), Err)
+    }
+
+    /// A calm cluster still writes, such as the delay of a standby. The other nodes learn of a commit a moment later.
+    fn let_last_entry_spread(&mut self) {
+        const STEP: Duration = Duration::from_millis(100);
+        const STEPS_MAX: u32 = 10;
+        let began = self.now;
+        for step in 1..=STEPS_MAX {
+            let mut applied =
+                self.hosts.values().filter_map(|host| Some(host.agent.as_ref()?.ledger.applied.index));
+            let first = applied.next();
+            if self.violation.is_some() || applied.all(|index| Some(index) == first) {
+                return;
+            }
+            self.run_until(began + STEP * step);
+        }
     }
 
     /// Includes those that have waited for such a lease. Their workload may have changed to the short one meanwhile.
