@@ -191,7 +191,7 @@ impl World<'_> {
             file.stamps.clone_from(&self.hosts[host].disk.cached.stamps);
         }
         let own = &mut self.hosts[host];
-        // Somebody may restore only the image.
+        // An operator may restore the image without its undo log.
         let log = if self.rng.percent(50) { &own.snapshot_of_log } else { &own.disk.undo_log.cached }.clone();
         own.disk = Disk::new(file);
         own.disk.undo_log = side::File::new(log);

@@ -110,15 +110,19 @@ fn the_service_fails_over_to_the_confirming_copy_and_stays_there() {
     assert_eq!(story.service_generation(), running);
 }
 
-#[test]
-fn a_copy_that_does_not_confirm_needs_an_accepted_loss() {
-    let mut story = Story::replicated();
+/// Loses the primary and the confirming copy. The service must wait for the operator.
+fn continue_on_n1_after_accepted_loss(story: &mut Story) {
     story.host(N3).stuck = Some(Stuck::Starting);
     story.play.lose(&["n2"]);
     story.settle();
     assert_eq!(story.service_node(), None);
     story.order(role_changed(RoleChange::LossAccepted { to: None }));
     story.assert_serves_on(N1);
+}
+
+#[test]
+fn a_copy_that_does_not_confirm_needs_an_accepted_loss() {
+    continue_on_n1_after_accepted_loss(&mut Story::replicated());
 }
 
 #[test]

@@ -22,13 +22,7 @@ fn a_copy_that_was_catching_up_continues_only_after_an_accepted_loss() {
     let generation = story.volume().copies.generation();
     fall_behind(&mut story, N1, WallTime(1));
     assert!(story.volume().is_usable(N1) && !story.problems().contains("can't be used"));
-    story.host(N3).stuck = Some(Stuck::Starting);
-    story.play.lose(&["n2"]);
-    story.settle();
-    assert_eq!(story.service_node(), None);
-
-    story.order(role_changed(RoleChange::LossAccepted { to: None }));
-    story.assert_serves_on(N1);
+    continue_on_n1_after_accepted_loss(&mut story);
     let fork = story.volume().copies.roles.forks.last().copied().unwrap();
     assert_eq!((fork.generation, fork.loss), (generation, crate::ledger::Loss::Accepted));
 }
