@@ -67,6 +67,19 @@ pub fn copied_to(source: &Path) -> Option<String> {
     get(source, COPIED_TO)
 }
 
+/// The workload that has copied the source in, by itself or as a part of a directory, under any name.
+#[must_use]
+pub fn copied_with_parent_to(source: &Path) -> Option<String> {
+    let source = source.canonicalize().ok()?;
+    let marked =
+        source.ancestors().find(|above| copied_to(above).or_else(|| given_back_by(above)).is_some())?;
+    let created = source.metadata().and_then(|about| about.created()).ok();
+    let created_ns =
+        created.and_then(|time| i64::try_from(time.duration_since(UNIX_EPOCH).ok()?.as_nanos()).ok());
+    let is_newer = marked != source && created_ns.is_some_and(|ns| ns > copied_at_ns(marked));
+    copied_to(marked).filter(|_| !is_newer)
+}
+
 /// The workload whose data the source has succeeded.
 #[must_use]
 pub fn given_back_by(source: &Path) -> Option<String> {

@@ -159,7 +159,13 @@ pub fn outdated_sources(old: &Project, new: &Project) -> BTreeSet<String> {
         .host_paths
         .difference(&old.host_paths)
         .filter_map(|source| Some((place_of(&old.sources, &Source::Path(source.clone()))?, source.clone())));
-    read_again.chain(mounted_again).filter(|(path, _)| old.writes(path)).map(|(_, source)| source).collect()
+    // The service that has written it may have been removed since.
+    let is_of_earlier_version = |path: &str| {
+        old.sources.keys().any(|place| is_within(path, place))
+            && !old.data_paths().into_iter().any(|place| is_within(path, place))
+    };
+    let is_outdated = |(path, _): &(String, String)| old.writes(path) || is_of_earlier_version(path);
+    read_again.chain(mounted_again).filter(is_outdated).map(|(_, source)| source).collect()
 }
 
 fn changed_keys(old: &Project, new: &Project, name: &str) -> Vec<String> {
@@ -216,6 +222,8 @@ mod tests {
         let read = with(read_only("./certs", "/c"));
 
         assert_eq!(Vec::from_iter(outdated_sources(&written, &read)), ["./certs"]);
+        let without_writer = Project { sources: written.sources.clone(), ..Project::default() };
+        assert_eq!(Vec::from_iter(outdated_sources(&without_writer, &read)), ["./certs"]);
         assert_eq!(Vec::from_iter(outdated_sources(&written, &of_host)), [absolute]);
         assert!(
             outdated_sources(&read, &of_host).is_empty() && outdated_sources(&written, &written).is_empty()

@@ -31,6 +31,10 @@ pub enum Error {
         source_name: String,
         lender: String,
     },
+    LoanMoved {
+        source_name: String,
+        lender: String,
+    },
     LoanMissing {
         path: String,
         lender: String,
@@ -69,6 +73,7 @@ impl ToText for Error {
             Self::HostPathMissing(path) => compose::HOST_PATH_MISSING.with(&[path]),
             Self::LenderGivenBack { lender, node } => relations::LENDER_GIVEN_BACK.with(&[lender, node]),
             Self::FormerLoan { source_name, lender } => relations::FORMER_LOAN.with(&[source_name, lender]),
+            Self::LoanMoved { source_name, lender } => relations::LOAN_MOVED.with(&[source_name, lender]),
             Self::LoanMissing { path, lender } => relations::LOAN_MISSING.with(&[path, lender]),
             Self::HostPathNotCopied(path) => files::HOST_PATH_NOT_COPIED.with(&[path]),
             Self::DataElsewhere { source_name, node, workload } => {

@@ -14,6 +14,8 @@ use tokio::{net::UnixStream, time::timeout};
 
 /// Where Docker and Podman have their sockets, in the order in which they are tried.
 const SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/podman/podman.sock"];
+const DATA_PATHS: [&str; 3] =
+    ["/var/lib/docker/volumes", "/var/lib/containers/storage", "/etc/docker/daemon.json"];
 /// How long an engine may take for each answer about itself. Podman asks the package manager for these, which takes
 /// seconds on a busy host.
 const ANSWER_WITHIN: Duration = Duration::from_secs(20);
@@ -151,6 +153,12 @@ async fn answer<T>(
 ) -> Result<T, EngineError> {
     let answer = timeout(limit, request).await.map_err(|_| silent(socket, limit))?;
     answer.map_err(|e| EngineError::Failed { socket: socket.to_owned(), why: reason(&e) })
+}
+
+/// Whether an engine has ever run on this host, as far as its usual files show.
+#[must_use]
+pub fn has_engine_data() -> bool {
+    DATA_PATHS.iter().any(|path| Path::new(path).exists())
 }
 
 /// The socket of the engine on this node. If there is none, the path where Docker's would be.

@@ -32,6 +32,6 @@ pub use check::CheckedContainer;
 pub use client::{NOT_RUN, prepare, run};
 pub use container::INSTANCE_LABEL;
 pub use discard::discard;
-pub use engine::{CgroupDriver, Engine, EngineError, Lack, engine};
+pub use engine::{CgroupDriver, Engine, EngineError, Lack, engine, has_engine_data};
 pub use error::{Error, RemoveError};
 pub use settings::{ClusterNames, Settings, VARIABLE};

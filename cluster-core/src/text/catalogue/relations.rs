@@ -36,4 +36,5 @@ templates! {
     4926 RESTORE_WITH_BORROWER "the project {0} mounts directories of {1}; run `holdfast workload stop {0}` first, and \
         start it again after the restore"
     4927 MUTUAL_LOAN "{0} and {1} would each mount a directory of the other; keep all that they share in one of them"
+    4928 LOAN_MOVED "{1} keeps {0} in another place now; apply this project again"
 }

@@ -10,6 +10,7 @@ use crate::{
     view::timestamp,
 };
 use cluster_core::{
+    database::volume::Volume,
     ids::NodeId,
     ledger::{Ledger, Node, NodeState, PinnedImage, Role},
     text::{
@@ -38,6 +39,7 @@ pub async fn examine(
 ) -> Result<v1::ExamineProjectResponse, Status> {
     let me = api.backend.identity.node;
     let node = match request.node.as_str() {
+        "" if may_have_originals(api, &request) => me,
         "" => api.backend.read(|ledger| node_with_engine(ledger, me)),
         name => api.with_view(|view| view.find_node(name)).ok_or_else(|| errors::node_not_found(name))?,
     };
@@ -50,6 +52,20 @@ pub async fn examine(
         Ok(at(channel_to(api, call, node)?).examine_project(request).await?.into_inner())
     };
     timeout(ANSWER_WITHIN, answer).await.map_err(|_| too_slow(ANSWER_WITHIN))?
+}
+
+/// Whether the project is new, and this host has had an engine. If that doesn't answer now, its volumes are unknown, and another
+/// host must not say that there are none.
+fn may_have_originals(api: &Api, request: &v1::ExamineProjectRequest) -> bool {
+    let is_applied = |ledger: &Ledger| {
+        let mut specs = Volume::all(ledger).filter_map(|volume| Some(&volume.service()?.spec));
+        specs.any(|spec| {
+            spec.compose().is_some_and(|known| {
+                spec.name == request.project || known.source.files.contains(&request.file)
+            })
+        })
+    };
+    holdfast_docker::has_engine_data() && !api.backend.read(is_applied)
 }
 
 /// This node, unless only others have an engine.

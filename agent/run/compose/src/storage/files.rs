@@ -4,7 +4,7 @@ use super::{Storage, keep_aside, sync};
 use crate::{
     Error, checksum,
     plan::{CONFIGURATION, Plan, Version},
-    project::{Access, Content, File},
+    project::{Access, Choice, Content, File},
 };
 use holdfast_mirror::{Context as _, if_exists};
 use serde::{Deserialize, Serialize};
@@ -16,11 +16,13 @@ use std::{
 };
 
 /// What is known of a writable file. Contents are recorded as checksums.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The default stands for a file that any version replaces.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Written {
     /// What the last version had.
     version: String,
-    /// What the original containers left. The file in the project's directory has that, too, so it is no edit.
+    /// Another content that is no edit: what the original containers left in the project's directory, or else what the version
+    /// before had.
     adopted: Option<String>,
     /// What the last change of `version` has set aside. A rollback brings it back.
     replaced: Option<Replaced>,
@@ -46,6 +48,9 @@ impl Storage {
         let present = present.map(|content| checksum(&content));
         let known = self.record.files.get(path).filter(|_| !self.record.copying.contains(path));
         let access = version.project.files[path].access();
+        // The file of a new workload's version is that of its host, against which the operator has decided.
+        let keeps_data = self.record.last_use.id != version.project.id
+            && self.valid_choice(&version.project) == Choice::Workload;
         let mut written =
             Written { version: wanted.clone(), adopted: None, replaced: None, access: Some(access) };
         match known {
@@ -54,8 +59,10 @@ impl Storage {
                 update_access(&target, known.access, access)?;
                 written = Written { access: Some(access), ..known.clone() };
             }
-            Some(known) if present.is_some() && known.adopted.as_ref() == Some(&wanted) => {
+            Some(known) if present.is_some() && (known.adopted.as_ref() == Some(&wanted) || keeps_data) => {
                 update_access(&target, known.access, access)?;
+                // A rollback to the last version is no edit either.
+                written.adopted = Some(known.version.clone());
             }
             _ => {
                 let earlier =

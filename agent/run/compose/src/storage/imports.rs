@@ -3,7 +3,7 @@
 use super::{Adoption, Record, Storage, VERSION, is_empty};
 use crate::{
     Error, checksum,
-    project::{ANONYMOUS, Choice, Import, Project, Source, is_within},
+    project::{ANONYMOUS, Choice, Import, Project, Source, is_within, overlap},
 };
 use cluster_core::ledger::{DirectorySummary, FoundDirectory};
 use holdfast_common::mounts::volume::{BYTES_PER_INODE, SpaceRequests};
@@ -27,11 +27,7 @@ impl Storage {
                 self.record.adoption = Adoption::None;
                 self.record.returned.clear();
             }
-            Adoption::GivenBack { .. } => {
-                // A restored ledger may have an earlier adoption, which must not be repeated.
-                let Record { replaced, returned, .. } = std::mem::take(&mut self.record);
-                self.record = Record { version: VERSION, replaced, returned, ..Record::default() };
-            }
+            Adoption::GivenBack { .. } => self.forget_what_was_given_back(),
             Adoption::Failed { version, why } if *version == checksum(&project.encode()) => {
                 return Err(Error::AdoptionFailed(why.clone()));
             }
@@ -66,6 +62,18 @@ impl Storage {
         }
     }
 
+    fn forget_what_was_given_back(&mut self) {
+        // A restored ledger may have an earlier adoption, which must not be repeated.
+        let Record { replaced, returned, not_given_back: used, mut files, .. } =
+            std::mem::take(&mut self.record);
+        // The version has what Compose has last written to a small file.
+        files
+            .iter_mut()
+            .filter(|(path, _)| !used.contains(*path))
+            .for_each(|(_, file)| *file = Default::default());
+        self.record = Record { version: VERSION, replaced, returned, used, files, ..Record::default() };
+    }
+
     /// Whether this import is newer than the data, and hasn't been carried out.
     pub(super) fn replaces(&self, import: &Import) -> bool {
         import.replaces.as_ref().is_some_and(|id| !self.record.replaced.contains(id))
@@ -91,10 +99,13 @@ impl Storage {
 
     /// Fails if this workload has given its data back, which is therefore outdated. So are the sources on other hosts.
     pub fn check_not_given_back(&self, project: &Project, workload: &str) -> Result<(), Error> {
+        // The files of the version and of lenders need no import.
+        let needs_no_import = project.data_paths().into_iter().all(|path| project.files.contains_key(path));
         let is_chosen = |node: &str| {
             self.valid_choice(project) == Choice::Workload
                 || project.imports.values().any(|import| import.node == node || import.replaces.is_some())
-                || (project.applied_on.as_deref() == Some(node) && self.has_only_detached_volumes())
+                || (project.applied_on.as_deref() == Some(node)
+                    && (needs_no_import || self.has_only_detached_volumes()))
         };
         match &self.record.adoption {
             Adoption::GivenBack { id, node } if *id == project.id || !is_chosen(node) => {
@@ -157,6 +168,11 @@ impl Storage {
                 .returned
                 .insert(path.clone(), Import { node: node.to_owned(), source, replaces: None });
         }
+        let stays = |used: &&String| {
+            !destinations.iter().any(|(path, _)| overlap(used, path))
+                && !is_empty(&self.root.join(used)).unwrap_or(false)
+        };
+        self.record.not_given_back = self.record.used.iter().filter(stays).cloned().collect();
         self.record.adoption = Adoption::GivenBack { id: project.id.clone(), node: node.to_owned() };
         self.save()
     }

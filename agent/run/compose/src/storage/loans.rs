@@ -31,6 +31,13 @@ pub(super) fn provide(loan: &Loan) -> Result<(), Error> {
     let is_there = |path: &String| overlap(path, &place);
     let is_filled =
         place.is_empty() || (record.used.iter().any(is_there) && !record.copying.iter().any(is_there));
+    // The lender may keep the source in another place now, and has only kept the former one.
+    let original = loan.original();
+    let mut of_original =
+        record.last_use.mounts.iter().filter(|mount| original.is_some() && mount.source == original);
+    if of_original.any(|mount| !is_there(&mount.path)) {
+        return Err(Error::LoanMoved { source_name: loan.source.to_string(), lender: loan.lender.clone() });
+    }
     if !is_filled || !loan.root.exists() {
         return Err(missing(loan));
     }

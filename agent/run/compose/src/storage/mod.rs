@@ -60,6 +60,9 @@ struct Record {
     /// Where a give-back has put the anonymous volumes. `docker compose down` leaves them behind without any other reference.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     returned: BTreeMap<String, Import>,
+    /// The paths in `used` for which a give-back had no destination. Their sources are still outdated.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    not_given_back: BTreeSet<String>,
     /// A checksum of the imports and the choice of the last version whose services were up.
     #[serde(skip_serializing_if = "Option::is_none")]
     carried_out: Option<String>,

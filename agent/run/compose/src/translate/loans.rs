@@ -50,7 +50,13 @@ impl Translator<'_> {
                         .max_by_key(|loan| loan.root.as_os_str().len())
                         .filter(|_| !self.is_replicated_now(&source))
                 };
-                let Some(loan) = options.loans.get(&key).cloned().or_else(offered) else { continue };
+                // A lender that was applied again may keep the source in another place.
+                let renewed = |known: &Loan| {
+                    let offers = options.offers.iter().filter(|offer| offer.lender == known.lender);
+                    let loans = offers.filter_map(|offer| offer.loan_of(&known.source));
+                    loans.max_by_key(|loan| loan.root.as_os_str().len()).unwrap_or_else(|| known.clone())
+                };
+                let Some(loan) = options.loans.get(&key).map(renewed).or_else(offered) else { continue };
                 let line = format!("{source} is in the data of {}, so the two run on one host", loan.lender);
                 if self.result.project.loans.insert(key, loan).is_none() {
                     self.result.overview.push(self.mask.text(&line));

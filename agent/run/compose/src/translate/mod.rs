@@ -16,7 +16,7 @@ mod system;
 mod tests;
 
 pub use loans::Offer;
-pub use outside::{Nature, outside_sources};
+pub use outside::{Nature, is_engine_socket, outside_sources};
 
 use crate::{
     config::Config,

@@ -56,10 +56,12 @@ impl Translator<'_> {
                 MountKind::Data
             };
             if !is_in_data {
+                if self.options.as_compose && !self.options.data_paths.contains(&path) {
+                    self.check_new_parent(&origin);
+                }
                 if is_relative {
                     self.list_relative(source, kind);
                 } else {
-                    self.check_new_parent(&origin);
                     self.list(Treatment::Replicated, origin.to_string());
                 }
                 if kind != MountKind::ReadOnlyFiles {

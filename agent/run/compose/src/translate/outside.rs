@@ -88,7 +88,9 @@ pub(super) fn path_source(path: &Path) -> Source {
     Source::Path(path.display().to_string())
 }
 
-fn is_engine_socket(path: &Path) -> bool {
+/// Whether a mount of this path gives a container the socket of an engine.
+#[must_use]
+pub fn is_engine_socket(path: &Path) -> bool {
     ENGINE_SOCKETS.iter().any(|socket| path.ends_with(socket))
         || SOCKET_DIRECTORIES.iter().any(|directory| path == Path::new(directory))
 }

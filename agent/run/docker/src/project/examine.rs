@@ -107,7 +107,10 @@ pub async fn examine(question: Question) -> Result<Findings, Error> {
         Writers::find(&docker, &question.workload, &Vec::from_iter(originals.iter().map(Original::id)))
             .await?;
     let source = async |path: PathBuf| {
-        Ok::<_, Error>(ExistingSource { writer: writers.of(&path), ..measure(path).await? })
+        // The workload itself still has the part of a directory that it has copied in.
+        let of_parent = marks::copied_with_parent_to(&path).filter(|other| *other != question.workload);
+        let (writer, found) = (writers.of(&path), measure(path).await?);
+        Ok::<_, Error>(ExistingSource { writer, copied_to: found.copied_to.clone().or(of_parent), ..found })
     };
     for path in question.paths.into_iter().filter(|path| Path::new(path).exists()) {
         findings.paths.insert(path.clone(), source(path.into()).await?);

@@ -1,6 +1,6 @@
 //! Returns a project to Docker Compose on this host: copies its data into Compose's own volumes and directories.
 
-use super::{images, names, original, volumes, writers::Writers};
+use super::{images, names, original, unused_sources::UnusedSources, volumes, writers::Writers};
 use crate::{
     engine::{connect, find_socket},
     error::Error,
@@ -40,6 +40,8 @@ pub struct GiveBack {
     sources: BTreeMap<PathBuf, PathBuf>,
     /// The files that Compose reads.
     definitions: Vec<PathBuf>,
+    /// The sources of earlier versions whose newest files stay in the workload's data.
+    pub left_behind: Vec<Source>,
 }
 
 impl GiveBack {
@@ -138,6 +140,11 @@ impl GiveBack {
             &Vec::from_iter(created.iter().map(original::Original::service)),
             &sources,
         )?;
+        let mounts = created.iter().flat_map(|container| container.0.mounts.iter().flatten());
+        let mounted = mounts.filter_map(|mount| mount.source.as_ref());
+        let mounted = mounted.map(|source| holdfast_common::mounts::resolve(Path::new(source))).collect();
+        let unused = UnusedSources { project: &project, workload, data, mounted, writers: &writers };
+        let left_behind = unused.add_to(docker, &mut sources).await?;
         let mut definitions = [request.files.as_slice(), &request.env_files].concat();
         definitions.push(request.directory().join(".env"));
         Ok(Self {
@@ -147,6 +154,7 @@ impl GiveBack {
             data: data.to_owned(),
             sources,
             definitions,
+            left_behind,
         })
     }
 

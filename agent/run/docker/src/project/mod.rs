@@ -12,13 +12,14 @@ mod give_back;
 pub(crate) mod images;
 mod imports;
 mod names;
-mod networks;
+pub(crate) mod networks;
 mod original;
 mod output;
 mod provision;
 mod strays;
 mod supervision;
 mod survey;
+mod unused_sources;
 mod update;
 mod volumes;
 mod writers;
@@ -28,6 +29,7 @@ pub use examine::{
     ExistingContainer, ExistingSource, Findings, HostState, Question, examine, examine_host, host_identity,
 };
 pub use give_back::GiveBack;
+pub use holdfast_mirror::marks::copied_with_parent_to as former_copy_of;
 pub(crate) use names::name_of;
 pub(crate) use original::ONE_OFF_LABEL;
 

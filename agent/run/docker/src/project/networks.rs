@@ -143,7 +143,7 @@ async fn create(docker: &Docker, plan: &Plan, key: &str, mut wanted: Network) ->
     })
 }
 
-fn request(network: Network) -> NetworkCreateRequest {
+pub fn request(network: Network) -> NetworkCreateRequest {
     let Network {
         name,
         external: _,

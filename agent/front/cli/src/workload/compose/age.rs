@@ -72,8 +72,8 @@ pub fn age(
     let has_rival = existing.copied_to.is_some() || (target.image.is_some() && !is_successor);
     match existing.copied_to.as_deref() {
         Some(other) if other != name => Err(format!(
-            "was copied into the workload {other}, which has newer data; continue with --name {other}, or use the older \
-             data with --replace-data"
+            "was copied into the workload {other}, which has newer data; continue with --name {other}, share the data \
+             by the path that the applied {other} has for it, or use the older data with --replace-data"
         )),
         _ if target.choice == Choice::Workload && has_rival && !runs => Ok(Age::Rejected),
         _ if has_rival && (runs || existing.new_files > 0) => {

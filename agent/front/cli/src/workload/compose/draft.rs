@@ -233,6 +233,7 @@ impl Draft {
         );
         let imports::Planned { bytes: imported_bytes, replaces_data, is_unproven } =
             imports::plan(&mut translation, &target, &found, &outside);
+        super::elsewhere::check(client, &mut translation, &target, &found, workloads).await?;
         edits::plan(client, &mut translation, &target, site.source_node(), &options.data_path).await;
         translation.project.id =
             earlier.as_ref().map_or_else(request_ids::first, |earlier| earlier.id.clone());

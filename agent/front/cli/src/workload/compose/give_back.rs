@@ -78,6 +78,13 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
     for kept in give_back.finish(&node).map_err(|error| resume(&error))? {
         eprintln!("holdfast: the earlier files are kept in {}", clean(&kept.to_string_lossy()));
     }
+    for source in &give_back.left_behind {
+        eprintln!(
+            "holdfast: warning: {} isn't given back, because no service of {shown} mounts it. Its newest files stay in the \
+             workload's data; to get them, apply the project with that mount",
+            clean(&source.to_string())
+        );
+    }
     give_back.start().await.map_err(|error| {
         CliError::Failed(format!(
             "the data was given back, but {}; run `docker compose up -d --force-recreate`",

@@ -156,7 +156,12 @@ fn source_with_files<'f>(
     let existing = examined(source, found);
     // A container that has it may write its first files before it stops.
     let may_get_files = is_in_use || !found.containers.is_empty();
-    if existing.is_some_and(|existing| existing.bytes > 0 || existing.remote || may_get_files) {
+    // Files that were deleted after a give-back must not return.
+    let succeeds_data =
+        |existing: &ExaminedSource| existing.given_back_by.as_deref() == Some(target.workload);
+    if existing.is_some_and(|existing| {
+        existing.bytes > 0 || existing.remote || may_get_files || succeeds_data(existing)
+    }) {
         return existing;
     }
     if let Some(&ExaminedSource { mode: Some(mode), uid: user, gid: group, .. }) = existing

@@ -6,6 +6,7 @@ mod age;
 pub(super) mod directories;
 mod draft;
 mod edits;
+mod elsewhere;
 pub(super) mod give_back;
 mod images;
 mod imports;

@@ -1,6 +1,7 @@
 //! Tests that nothing which a service has written is replaced or deleted.
 
 mod carry;
+mod second_steps;
 mod succession;
 
 use super::*;

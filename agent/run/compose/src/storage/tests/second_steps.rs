@@ -1,0 +1,89 @@
+//! Tests that a rollback, a give-back or another adoption gives no service older files than it has written.
+
+use super::*;
+
+fn with_notes(host: &Host, text: &str, id: &str) -> Plan {
+    host.write("shop/notes", text);
+    let mut plan = host.plan(&bind("./notes", "/notes"));
+    plan.version.project.id = id.to_owned();
+    plan.version.project.applied_on = Some("n1".to_owned());
+    plan
+}
+
+#[test]
+fn a_rollback_keeps_a_file_that_was_written_during_the_adoption() {
+    let host = Host::new();
+    let adoption = with_notes(&host, "at the apply", "first");
+    let update = with_notes(&host, "at the stop", "first");
+    host.open().copy_in("project/notes", &host.path("shop/notes")).unwrap();
+    host.start(&adoption).unwrap();
+    host.write("data/project/notes", "of the service");
+    for plan in [&update, &adoption, &update] {
+        host.start(plan).unwrap();
+        assert_eq!(host.read("data/project/notes"), "of the service");
+    }
+}
+
+#[test]
+fn a_file_is_that_of_the_host_after_a_give_back() {
+    let host = Host::new();
+    let first = with_notes(&host, "packaged", "first");
+    host.start(&first).unwrap();
+    host.write("data/project/notes", "given back");
+    let destinations = [("project/notes".to_owned(), host.path("shop/notes"))];
+    host.open().note_given_back(&first.version.project, "n1", &destinations).unwrap();
+    let second = with_notes(&host, "written under Compose", "second");
+    let mut storage = host.open();
+    assert_eq!(storage.pending_imports(&second.version.project, "shop", "n1").unwrap(), []);
+    storage.provide_mounts(&second, &web()).unwrap();
+    assert_eq!(host.read("data/project/notes"), "written under Compose");
+}
+
+#[test]
+fn keep_data_also_keeps_a_file() {
+    let host = Host::new();
+    host.start(&with_notes(&host, "packaged", "first")).unwrap();
+    host.write("data/project/notes", "of the service");
+    let mut second = with_notes(&host, "of a stray container", "second");
+    second.version.project.decision = Some(decision(Choice::Workload));
+    for _again in 0..2 {
+        host.start(&second).unwrap();
+        assert_eq!(host.read("data/project/notes"), "of the service");
+    }
+}
+
+#[test]
+fn data_that_was_not_given_back_is_not_replaced_by_its_original() {
+    let host = Host::new();
+    let plan = host.adoption();
+    host.start(&plan).unwrap();
+    host.write("data/volumes/db/table", "newest");
+    host.open().note_given_back(&plan.version.project, "n1", &[]).unwrap();
+    let again = Project { id: "second".to_owned(), original: None, ..plan.version.project };
+    assert_eq!(host.pending(&again, "n1").unwrap(), 0);
+}
+
+#[test]
+fn a_loan_is_refused_once_its_lender_keeps_the_source_elsewhere() {
+    let host = Host::new();
+    let (mut plan, source) = (host.plan(&volume("db", "/db")), Source::Volume("shared".to_owned()));
+    plan.version.project.sources = [("volumes/db".to_owned(), source.clone())].into();
+    host.start(&plan).unwrap();
+    let (data, root) = (host.path("data"), host.path("data/volumes/db"));
+    let loan = crate::project::Loan {
+        lender: "shop".to_owned(),
+        source: source.clone(),
+        data,
+        path: root.clone(),
+        root,
+    };
+    loans::provide(&loan).unwrap();
+
+    let mut renamed = host.plan(&volume("files", "/db"));
+    let project = &mut renamed.version.project;
+    project.id = "second".to_owned();
+    project.sources = [("volumes/files".to_owned(), source)].into();
+    project.decision = Some(decision(Choice::Host));
+    host.start(&renamed).unwrap();
+    assert!(matches!(loans::provide(&loan), Err(Error::LoanMoved { .. })));
+}

@@ -1,0 +1,76 @@
+//! Finds destinations for the data that no service of the present version mounts, so that a give-back leaves none of it behind
+//! in silence. A service may have been removed, scaled to zero, or added to the file again.
+
+use super::{volumes, writers::Writers};
+use crate::error::{Error, has_status};
+use bollard::Docker;
+use cluster_core::ledger::FoundDirectory;
+use holdfast_compose::{
+    project::{Project, Source},
+    storage::is_empty,
+};
+use holdfast_mirror::marks;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+};
+
+pub struct UnusedSources<'u> {
+    pub project: &'u Project,
+    pub workload: &'u str,
+    pub data: &'u Path,
+    /// What Compose's new containers mount.
+    pub mounted: BTreeSet<PathBuf>,
+    pub writers: &'u Writers,
+}
+
+impl UnusedSources<'_> {
+    /// Adds to `sources`, which has the directories in the data by their destinations. Returns what stays in the data.
+    pub async fn add_to(
+        &self,
+        docker: &Docker,
+        sources: &mut BTreeMap<PathBuf, PathBuf>,
+    ) -> Result<Vec<Source>, Error> {
+        let overlap = |one: &Path, other: &Path| one.starts_with(other) || other.starts_with(one);
+        let mut left = Vec::new();
+        for (path, source) in &self.project.sources {
+            let live = self.data.join(path);
+            // The operator has chosen the host's files for such a source.
+            let is_from_host = self.project.mounts_from_host(source)
+                || (self.project.files.contains_key(path)
+                    && !self.project.data_paths().contains(path.as_str()));
+            if is_from_host || is_empty(&live)? || sources.values().any(|given| overlap(given, &live)) {
+                continue;
+            }
+            let destination = directory_of(docker, source).await?.filter(|destination| {
+                sources.keys().all(|taken| !overlap(taken, destination)) && self.may_replace(destination)
+            });
+            match destination {
+                Some(destination) => drop(sources.insert(destination, live)),
+                None => left.push(source.clone()),
+            }
+        }
+        Ok(left)
+    }
+
+    /// Any other directory may belong to something else by now.
+    fn may_replace(&self, destination: &Path) -> bool {
+        let mut found = FoundDirectory::default();
+        let is_old_original = marks::copied_to(destination).is_some_and(|workload| workload == self.workload)
+            && marks::survey(destination, &mut found).is_ok()
+            && found.new_files == 0;
+        let is_awaited = self.mounted.contains(destination) && is_empty(destination).unwrap_or(false);
+        (is_old_original || is_awaited) && self.writers.of(destination).is_none()
+    }
+}
+
+async fn directory_of(docker: &Docker, source: &Source) -> Result<Option<PathBuf>, Error> {
+    let directory = match source {
+        Source::Path(path) => Some(path.into()),
+        Source::Volume(name) => match docker.inspect_volume(name).await {
+            Err(error) if has_status(&error, 404) => None,
+            found => volumes::directory_of(&found?),
+        },
+    };
+    Ok(directory.map(|directory: PathBuf| holdfast_common::mounts::resolve(&directory)))
+}
