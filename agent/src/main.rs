@@ -56,6 +56,11 @@ fn main() -> ExitCode {
         holdfast_volume::SERVER_COMMAND | holdfast_volume::IO_COMMAND | holdfast_volume::VIEW_COMMAND => {
             return holdfast_volume::main(word(1));
         }
+        holdfast_rehearsal::COMMAND
+        | holdfast_rehearsal::INIT_COMMAND
+        | holdfast_rehearsal::INSIDE_COMMAND => {
+            return holdfast_rehearsal::main(word(1));
+        }
         freezer::COMMAND => return freezer::main(word(2)),
         holdfast_guard::address::protocol::COMMAND => {
             return holdfast_guard::address::main(arguments.get(2).map_or(Path::new(""), Path::new));

@@ -34,6 +34,7 @@ pub mod needed_nodes;
 pub mod profile_change;
 pub mod protection;
 pub mod recovery;
+pub mod rehearsal;
 pub mod serving;
 pub mod shutdown_turn;
 pub mod signers;

@@ -29,6 +29,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "recording",
             "probes",
             "standby",
+            "rehearsal",
             "observation",
             "export-feed",
             "connections",

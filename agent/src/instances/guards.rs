@@ -9,10 +9,10 @@ use cluster_core::{
     text::{Text, ToText as _, catalogue::status},
 };
 use holdfast_backup::Settings;
-use holdfast_common::{files, private::secret_directory};
+use holdfast_common::files;
 use holdfast_guard::{
     client_files::ClientFiles,
-    spec::{GuardSpec, LogLimits, Origin, Steps, StopMethod},
+    spec::{GuardSpec, Origin, StopMethod},
     sys::OWN_PROGRAM,
 };
 use holdfast_node::{Identity, directory};
@@ -61,15 +61,11 @@ impl Guards {
 
     fn spec_without_driver(&self, launch: &Launch, wanted: &Wanted) -> GuardSpec {
         let (spec, placement) = (&wanted.spec, launch.placement);
-        let variables = holdfast_workload::files::variables_with(spec, &launch.earlier_secrets);
-        let secrets =
-            variables.iter().map(|(name, secret)| (name.clone(), secret_directory::resolved(secret)));
         let mount = |(service, path): (&String, &String)| {
             RunDirectory::of(self.identity.node, service).mount_at(path)
         };
         GuardSpec {
             instance: launch.instance,
-            workload: spec.name.clone(),
             index: launch.key.1,
             generation: placement.generation,
             epoch: placement.epoch,
@@ -77,29 +73,15 @@ impl Guards {
             version: placement.version,
             node: self.identity.name.clone(),
             agent_addr: self.identity.address.get(),
-            command: spec.exec.command.clone(),
-            env: wanted.environment(),
-            user: spec.exec.user.clone(),
-            working_dir: spec.exec.working_dir.clone(),
-            stop_timeout_ms: spec.recovery.stop_timeout_ms,
             // A rollback can bring back a version that was written for the lease of another profile.
             isolation_grace_ms: spec.recovery.isolation_grace_ms.min(longest_grace_ms(launch.lease_ms)),
             lease_ms: launch.lease_ms,
-            logs: LogLimits::default(),
             origin: Origin { created_at: wanted.created_at, in_journal: false },
-            secrets: secrets.collect(),
-            resources: spec.resources,
-            steps: Steps::default(),
-            outside: Vec::new(),
             completes: placement.completes,
             freeze_for_ms: launch.freeze_for_ms,
             ends_with: self.dev.then(std::process::id),
-            group: None,
-            stop_method: None,
-            asks_for_lease: false,
-            volume: None,
             used_volumes: wanted.provision.used_volumes.iter().map(mount).collect(),
-            shares_mounts: false,
+            ..drivers::without_placement(spec, &wanted.ports, &launch.earlier_secrets)
         }
     }
 

@@ -85,6 +85,7 @@ pub fn start(
     );
     let standby = holdfast_standby::Checker::new(local.clone(), base.setups.clone(), base.vault.values());
     tasks.spawn_on(standby.run(), &base.requests);
+    tasks.spawn_on(holdfast_rehearsal::take_turns(local.clone(), base.vault.values()), &base.requests);
     tasks.spawn_on(holdfast_probes::outdated::watch(local.clone()), &base.requests);
     tasks.spawn_on(holdfast_probes::unreplicated::watch(local.clone()), &base.requests);
     tasks.spawn_on(holdfast_probes::inventory::watch(local.clone()), &base.requests);

@@ -17,6 +17,7 @@ mod lost_nodes;
 mod outage;
 mod overdue;
 mod quorum;
+mod rehearsals;
 mod risks;
 mod services;
 mod stops;
@@ -73,7 +74,7 @@ pub(super) const RAISED_WHILE_STOPPED: [&str; 5] =
     [SLOW_STOP, "DiskFilling", "CertificateExpiring", "ChannelFailing", "RecipientRefused"];
 
 /// The alerts of these rules. Other alerts in the ledger aren't changed.
-pub const BUILT_IN: [&str; 42] = [
+pub const BUILT_IN: [&str; 43] = [
     "NodeDead",
     "LeaseLost",
     "AgentDown",
@@ -105,6 +106,7 @@ pub const BUILT_IN: [&str; 42] = [
     "VolumeUnprotected",
     "VolumeDegraded",
     "VolumeFilling",
+    "RehearsalFailed",
     "BrakeEngaged",
     "NodeSick",
     "NodeSuspect",
@@ -208,6 +210,7 @@ impl Rules {
         evaluation.overdue_runs();
         evaluation.addresses();
         evaluation.databases();
+        evaluation.rehearsals();
         evaluation.risks(&self.risks);
         evaluation.backups();
         evaluation.ledger_backup();

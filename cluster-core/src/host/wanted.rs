@@ -101,9 +101,17 @@ impl Wanted {
     /// With its ports, and without secrets.
     #[must_use]
     pub fn environment(&self) -> BTreeMap<String, String> {
+        self.spec.environment(&self.ports)
+    }
+}
+
+impl WorkloadSpec {
+    /// That of an instance with these ports, without secrets.
+    #[must_use]
+    pub fn environment(&self, ports: &BTreeMap<String, u16>) -> BTreeMap<String, String> {
         let variable = |name: &str| format!("HOLDFAST_PORT_{}", name.to_ascii_uppercase().replace('-', "_"));
-        let ports = self.ports.iter().map(|(name, port)| (variable(name), port.to_string()));
-        self.spec.exec.env.clone().into_iter().chain(ports).collect()
+        let ports = ports.iter().map(|(name, port)| (variable(name), port.to_string()));
+        self.exec.env.clone().into_iter().chain(ports).collect()
     }
 }
 

@@ -212,6 +212,7 @@ impl Ledger {
             Body::SecretChanged(change) => self.secret_changed(entry, change),
             Body::HostExamined { node, found } => self.host_examined(*node, found),
             Body::DataFound { node, inventory } => self.data_found(*node, inventory),
+            Body::RehearsalChanged { name, change } => self.rehearsal_changed(entry, name, change),
             Body::OutdatedFound { node, found } => self.outdated_found(*node, found),
             Body::InstanceRestartOrdered { name, generation } => {
                 self.instance_restart_ordered(entry, name, *generation)

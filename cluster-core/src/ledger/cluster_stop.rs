@@ -195,6 +195,7 @@ impl Ledger {
             | Body::WorkloadReloaded { .. }
             | Body::WorkloadMoved { .. }
             | Body::BackupOrdered { .. }
+            | Body::RehearsalChanged { change: super::RehearsalChange::Ordered { .. }, .. }
             | Body::RestoreOrdered { .. } => true,
             Body::RoleChanged { change, .. } => {
                 !change.is_of_leader() && *change != RoleChange::RestoreCancelled

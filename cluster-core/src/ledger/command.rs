@@ -452,6 +452,11 @@ pub enum Body {
         node: NodeId,
         inventory: Box<super::Inventory>,
     },
+    /// Feature level 5.
+    RehearsalChanged {
+        name: String,
+        change: super::RehearsalChange,
+    },
     /// Replaces this host's list of processes that still run replaced files.
     OutdatedFound {
         node: NodeId,

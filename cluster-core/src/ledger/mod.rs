@@ -31,6 +31,7 @@ mod needed_level;
 mod nodes;
 mod proposer;
 mod read;
+mod rehearsals;
 mod rejection;
 mod relations;
 mod request_memory;
@@ -97,6 +98,7 @@ pub use nodes::{
     outdated::{Outdated, OutdatedPart},
 };
 pub use proposer::AllowedProposer;
+pub use rehearsals::state::*;
 pub use rejection::{Rejection, RejectionReason};
 pub use request_memory::{Answered, RequestMemory};
 pub use saved::state::*;

@@ -51,6 +51,7 @@ impl Body {
             Self::DataFound { .. }
             | Self::ProfileChanged { .. }
             | Self::InstanceOverdue { .. }
+            | Self::RehearsalChanged { .. }
             | Self::ClusterStopOrdered
             | Self::ClusterStopAdvanced
             | Self::SecretChanged(SecretChange::Accepted { .. })
@@ -267,6 +268,7 @@ impl WorkloadSpec {
     pub fn needed_level(&self) -> u16 {
         let of_settings = if !self.ignored_paths.is_empty()
             || !self.placement.reserve.is_empty()
+            || self.rehearse_every_ms.is_some()
             || self.clouds().next().is_some()
             || self.storage.volume().is_some_and(|volume| !volume.also.is_empty())
             || (self.placement.with.is_some() && self.storage.has_volume())

@@ -1,6 +1,6 @@
 //! Which agents may propose a command. Checked before a command is written, not when it is applied.
 
-use super::{SecretChange, command::Body};
+use super::{RehearsalChange, SecretChange, command::Body};
 use crate::{ids::NodeId, profile_change::Step};
 
 /// The agent that a command must come from.
@@ -26,6 +26,7 @@ impl Body {
             | Self::AgentStops { node, .. }
             | Self::HostExamined { node, .. }
             | Self::DataFound { node, .. }
+            | Self::RehearsalChanged { change: RehearsalChange::Reported { node, .. }, .. }
             | Self::OutdatedFound { node, .. }
             | Self::SecretChanged(SecretChange::KeysHeld { node, .. })
             | Self::ProfileChanged(Step::Completed { node, .. } | Step::Refused { node, .. })
@@ -59,6 +60,10 @@ impl Body {
             | Self::SecretChanged(SecretChange::Accepted { .. })
             | Self::PreparationOrdered { .. }
             | Self::RunDue { .. }
+            | Self::RehearsalChanged {
+                change: RehearsalChange::Due { .. } | RehearsalChange::Skipped { .. },
+                ..
+            }
             | Self::ClusterStopAdvanced
             | Self::ProfileChanged(Step::TurnGiven { .. } | Step::Advanced { .. })
             | Self::RunFailed { .. }
@@ -103,6 +108,7 @@ impl Body {
             | Self::WorkloadMoved { .. }
             | Self::RoleChanged { .. }
             | Self::BackupOrdered { .. }
+            | Self::RehearsalChanged { .. }
             | Self::LossAccepted(_)
             | Self::DataDiscarded { .. }
             | Self::SnapshotsGone { .. }

@@ -13,9 +13,10 @@ use crate::{
         relations::partner,
         reservations::start_problem,
     },
+    rehearsal,
     text::{
         Text,
-        catalogue::{general, placement, protection},
+        catalogue::{general, placement, protection, rehearsals},
     },
 };
 
@@ -49,6 +50,7 @@ enum Cause {
     Placement(Reason),
     /// Placement excludes no host for what all hosts lack, or for a prediction. But the start would fail.
     Obstacle,
+    FailedRehearsal,
     /// Unlike a download, the image may be lost with the running host.
     ImageNotCopied,
     NoCopy,
@@ -75,6 +77,7 @@ impl<'w> Exclusion<'w> {
             Cause::NoCopy | Cause::Reserve => Remedy::Nothing,
             Cause::ReplicaFailed => Remedy::Return,
             Cause::Obstacle
+            | Cause::FailedRehearsal
             | Cause::ImageNotCopied
             | Cause::NoCopyForGroup
             | Cause::CopyBehind
@@ -187,6 +190,8 @@ impl Survey<'_> {
         let text = match cause {
             Cause::Placement(reason) => describe(self.ledger, workload, &self.loads, id, node, reason),
             Cause::Obstacle => reported_problem(workload, node).cloned().unwrap_or_default(),
+            Cause::FailedRehearsal => rehearsals::FAILED_HERE
+                .with(&[&rehearsal::failure(workload, id).cloned().unwrap_or_default()]),
             Cause::NoCopy | Cause::NoCopyForGroup => protection::NO_COPY.text(),
             Cause::ImageNotCopied => {
                 describe(self.ledger, workload, &self.loads, id, node, Reason::Preparing)
@@ -246,7 +251,10 @@ impl Survey<'_> {
         let unfit = self.loads.why_unfit_alone(self.ledger, workload, id, node);
         let unfit =
             unfit.or_else(|| self.loads.is_path_taken(workload, index, id).then_some(Reason::PathTaken));
-        unfit.map(Cause::Placement).or_else(|| reported_problem(workload, node).map(|_| Cause::Obstacle))
+        unfit
+            .map(Cause::Placement)
+            .or_else(|| reported_problem(workload, node).map(|_| Cause::Obstacle))
+            .or_else(|| rehearsal::failure(workload, id).map(|_| Cause::FailedRehearsal))
     }
 
     fn problem_of_state(&self, id: NodeId, node: &Node, has_copy: bool) -> Option<Reason> {

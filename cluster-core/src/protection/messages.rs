@@ -4,9 +4,10 @@ use super::{Protection, Protections, Reporting, State, Survey, ZoneLoss};
 use crate::{
     database::{Database, volume::Volume},
     ledger::{Concern, HostObservation, Ledger, NodeState, Workload},
+    rehearsal,
     text::{
         Text,
-        catalogue::{general, protection, standbys},
+        catalogue::{general, protection, rehearsals, standbys},
     },
 };
 use std::collections::BTreeMap;
@@ -100,16 +101,21 @@ impl<'l> Notes<'l> {
         let mut observed = self.observed.get(workload).cloned().unwrap_or_default();
         observed.retain(|(_, one)| !is_reason(one));
         observed.sort_by_key(|(_, one)| one.concern);
-        let grouped = by_hosts(observed.into_iter().map(|(host, HostObservation { concern, text })| {
+        let known = self.ledger.workloads.get(workload);
+        let failures =
+            known.filter(|_| !names_hosts).into_iter().flat_map(|one| rehearsal::failures(self.ledger, one));
+        let failures =
+            failures.map(|(node, why)| (self.ledger.node_name(node), rehearsals::FAILED_HERE.with(&[why])));
+        let observed = observed.into_iter().map(|(host, HostObservation { concern, text })| {
             let is_problem = *concern == Concern::StartProblem;
             (
                 host.to_owned(),
                 if is_problem { standbys::START_WOULD_FAIL.with(&[text]) } else { text.clone() },
             )
-        }));
+        });
+        let grouped = by_hosts(failures.chain(observed));
         let of_hosts = grouped.map(|(hosts, text)| protection::OBSERVED.with(&[&workload, &hosts, &text]));
-        let of_reserve =
-            self.ledger.workloads.get(workload).and_then(|one| Self::about_reserve(self.ledger, one));
+        let of_reserve = known.and_then(|one| Self::about_reserve(self.ledger, one));
         of_hosts.chain(of_reserve).collect()
     }
 

@@ -3,10 +3,11 @@
 use crate::{
     database::Database,
     ids::NodeId,
-    ledger::{Concern, HostObservation, Ledger, Node, Workload},
+    ledger::{Concern, HostObservation, Ledger, Mark, Node, Workload},
+    rehearsal,
     text::{
         Text,
-        catalogue::{protection, standbys},
+        catalogue::{protection, rehearsals, standbys},
     },
 };
 
@@ -18,6 +19,14 @@ pub fn hazards(ledger: &Ledger) -> Vec<Text> {
         for (name, observations) in node.examination.iter().flat_map(|found| &found.observations) {
             let Some(workload) = ledger.workloads.get(name) else { continue };
             hazards.extend(observations.iter().filter_map(|found| hazard(ledger, workload, *id, found)));
+        }
+    }
+    for (name, workload) in ledger.workloads.marked(Mark::Rehearsed) {
+        for (id, why) in
+            rehearsal::failures(ledger, workload).filter(|(id, _)| arrives(ledger, workload, *id))
+        {
+            let doubt = rehearsals::FAILED_HERE.with(&[why]);
+            hazards.push(protection::DOUBTFUL_TARGET.with(&[&name, &ledger.node_name(id), &doubt]));
         }
     }
     hazards

@@ -29,6 +29,7 @@ pub mod places;
 pub mod planned_stops;
 mod promises;
 mod quarantine;
+mod rehearsals;
 pub mod rejoin;
 pub mod relations;
 pub mod reservations;
@@ -157,6 +158,8 @@ enum Wait {
     Examination(u64),
     /// This instance lets the workloads that start after it leave its drained node first.
     Successors(Generation),
+    /// At this time a rehearsal began or ended, or its service began to serve.
+    Rehearsal(WallTime),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -246,6 +249,7 @@ enum Key {
     AcceptLoss(String, u32),
     Role(String, (u8, u64)),
     Switch(String),
+    Rehearsal(String),
     EndMaintenance(Option<String>),
     /// The round of the cluster's stop that follows this many stopped workloads.
     AdvanceStop(usize),
@@ -331,6 +335,7 @@ impl Recovery {
         round.open_node_failures();
         round.decide_updates();
         round.decide_rotations();
+        round.decide_rehearsals();
         round.decide_deadlines();
         round.decide_slots();
         round.record_missed_deadlines(wall, *self.leads_since.get_or_insert(now));

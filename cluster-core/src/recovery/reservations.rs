@@ -5,7 +5,8 @@
 use crate::{
     group::Group,
     ids::NodeId,
-    ledger::{Concern, Ledger, Node},
+    ledger::{Concern, Ledger, Mark, Node, Workload},
+    rehearsal,
     text::Text,
 };
 
@@ -36,10 +37,15 @@ impl Reservations {
         let needs_no_call = routes.iter().any(|route| route.fallback() == Some(id));
         let cant_move_address = (has(workload, Concern::AddressDenied) && !needs_no_call)
             || routes.iter().any(|route| route.tried.contains(&id));
+        let failed_rehearsal = |one: &Workload| rehearsal::failure(one, id).is_some();
+        let mut rehearsed = ledger.workloads.marked(Mark::Rehearsed);
         Self {
-            would_fail: has(workload, Concern::StartProblem) || cant_move_address,
+            would_fail: has(workload, Concern::StartProblem)
+                || cant_move_address
+                || ledger.workloads.get(workload).is_some_and(failed_rehearsal),
             would_downgrade: has(workload, Concern::Downgrade),
             harms_follower: group.is_some_and(|group| group.leaves_member_behind(workload, id))
+                || rehearsed.any(|(name, other)| failed_rehearsal(other) && follows(name))
                 || observed.any(|name| {
                     (has(name, Concern::StartProblem) || has(name, Concern::Downgrade)) && follows(name)
                 }),

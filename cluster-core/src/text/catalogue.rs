@@ -42,7 +42,7 @@ subjects! {
     instances placement
     #[path = "catalogue/diagnosis/signs.rs"] signs
     system checks starts backups connections requests volumes secrets files relations maintenance
-    abilities compose databases protection standbys addresses profiles
+    abilities compose databases protection standbys addresses profiles rehearsals
 }
 
 impl Declaration {

@@ -468,6 +468,9 @@ pub struct Workload {
     /// The workloads that move together with this one, the leader first. Empty unless a follower has a volume.
     #[prost(string, repeated, tag = "28")]
     pub group: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Not set if it was never rehearsed.
+    #[prost(message, optional, tag = "29")]
+    pub rehearsals: ::core::option::Option<Rehearsals>,
 }
 /// What would happen to a workload if one of its hosts were lost now.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -699,6 +702,9 @@ pub struct WorkloadSpec {
     /// Instead of `exec`, `systemd` and `docker`.
     #[prost(message, optional, tag = "26")]
     pub compose: ::core::option::Option<ComposeSpec>,
+    /// How often each standby rehearses a failover. Not set: only on request.
+    #[prost(uint64, optional, tag = "27")]
+    pub rehearse_every_ms: ::core::option::Option<u64>,
 }
 /// A file that is installed on the host before the workload starts.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1655,6 +1661,48 @@ pub struct Event {
     >,
     #[prost(message, optional, tag = "7")]
     pub summary_fact: ::core::option::Option<Fact>,
+}
+/// Starts of a workload in a sandbox on a standby, which show whether a failover or a restore would work.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Rehearsals {
+    /// Set while a rehearsal is under way.
+    #[prost(uint64, optional, tag = "1")]
+    pub order: ::core::option::Option<u64>,
+    /// The nodes that have yet to report on that order. The first one is rehearsing.
+    #[prost(string, repeated, tag = "2")]
+    pub waiting_nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The last rehearsal of a failover on each node, and the last one of a snapshot.
+    #[prost(message, repeated, tag = "3")]
+    pub results: ::prost::alloc::vec::Vec<Rehearsal>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Rehearsal {
+    /// As `Rehearsals.order`.
+    #[prost(uint64, tag = "1")]
+    pub order: u64,
+    #[prost(string, tag = "2")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(enumeration = "RehearsalResult", tag = "3")]
+    pub result: i32,
+    #[prost(message, optional, tag = "4")]
+    pub ended_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// Not set for a rehearsal of a failover.
+    #[prost(string, optional, tag = "5")]
+    pub snapshot: ::core::option::Option<::prost::alloc::string::String>,
+    /// Set if it has passed.
+    #[prost(uint64, optional, tag = "6")]
+    pub healthy_after_ms: ::core::option::Option<u64>,
+    /// The time of the data that it has used.
+    #[prost(message, optional, tag = "7")]
+    pub data_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// Why it hasn't passed.
+    #[prost(string, optional, tag = "8")]
+    pub reason: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "9")]
+    pub reason_fact: ::core::option::Option<Fact>,
+    /// The end of the output of the workload that has failed.
+    #[prost(string, repeated, tag = "10")]
+    pub last_lines: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// How a node, a workload or an instance is, in one word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -2927,6 +2975,43 @@ impl EventType {
         }
     }
 }
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RehearsalResult {
+    Unspecified = 0,
+    Passed = 1,
+    Failed = 2,
+    /// The service may need another host, or the node couldn't finish the rehearsal.
+    Inconclusive = 3,
+    /// The service can't be isolated.
+    Refused = 4,
+}
+impl RehearsalResult {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "REHEARSAL_RESULT_UNSPECIFIED",
+            Self::Passed => "REHEARSAL_RESULT_PASSED",
+            Self::Failed => "REHEARSAL_RESULT_FAILED",
+            Self::Inconclusive => "REHEARSAL_RESULT_INCONCLUSIVE",
+            Self::Refused => "REHEARSAL_RESULT_REFUSED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "REHEARSAL_RESULT_UNSPECIFIED" => Some(Self::Unspecified),
+            "REHEARSAL_RESULT_PASSED" => Some(Self::Passed),
+            "REHEARSAL_RESULT_FAILED" => Some(Self::Failed),
+            "REHEARSAL_RESULT_INCONCLUSIVE" => Some(Self::Inconclusive),
+            "REHEARSAL_RESULT_REFUSED" => Some(Self::Refused),
+            _ => None,
+        }
+    }
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ApplyWorkloadsRequest {
     #[prost(message, repeated, tag = "1")]
@@ -3188,6 +3273,25 @@ pub struct VerifyDataRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct VerifyDataResponse {
+    #[prost(message, optional, tag = "1")]
+    pub workload: ::core::option::Option<Workload>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RehearseWorkloadRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Only on this node.
+    #[prost(string, optional, tag = "2")]
+    pub node: ::core::option::Option<::prost::alloc::string::String>,
+    /// Rehearses this snapshot on one node, instead of a failover.
+    #[prost(string, optional, tag = "3")]
+    pub snapshot: ::core::option::Option<::prost::alloc::string::String>,
+    /// Rehearses nothing. The failed rehearsals on `node`, or on all nodes, no longer count.
+    #[prost(bool, tag = "4")]
+    pub forget: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RehearseWorkloadResponse {
     #[prost(message, optional, tag = "1")]
     pub workload: ::core::option::Option<Workload>,
 }
@@ -4432,6 +4536,34 @@ pub mod workload_service_client {
                 .insert(GrpcMethod::new("holdfast.v1.WorkloadService", "VerifyData"));
             self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
+        /// Orders a rehearsal: standbys start the workload in a sandbox, one after the other. It replaces one that is under way.
+        /// `Workload.rehearsals` has the progress and the results.
+        pub async fn rehearse_workload(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RehearseWorkloadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RehearseWorkloadResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::BytesCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.WorkloadService/RehearseWorkload",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("holdfast.v1.WorkloadService", "RehearseWorkload"),
+                );
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
+        }
         /// The images and data directories that hosts have, also those of deleted workloads.
         pub async fn list_data(
             &mut self,
@@ -4857,6 +4989,15 @@ pub mod workload_service_server {
             request: tonic::Request<super::VerifyDataRequest>,
         ) -> std::result::Result<
             tonic::Response<super::VerifyDataResponse>,
+            tonic::Status,
+        >;
+        /// Orders a rehearsal: standbys start the workload in a sandbox, one after the other. It replaces one that is under way.
+        /// `Workload.rehearsals` has the progress and the results.
+        async fn rehearse_workload(
+            &self,
+            request: tonic::Request<super::RehearseWorkloadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RehearseWorkloadResponse>,
             tonic::Status,
         >;
         /// The images and data directories that hosts have, also those of deleted workloads.
@@ -5753,6 +5894,52 @@ pub mod workload_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = VerifyDataSvc(inner);
+                        let codec = crate::unary::BytesCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.WorkloadService/RehearseWorkload" => {
+                    #[allow(non_camel_case_types)]
+                    struct RehearseWorkloadSvc<T: WorkloadService>(pub Arc<T>);
+                    impl<
+                        T: WorkloadService,
+                    > tonic::server::UnaryService<super::RehearseWorkloadRequest>
+                    for RehearseWorkloadSvc<T> {
+                        type Response = super::RehearseWorkloadResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RehearseWorkloadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as WorkloadService>::rehearse_workload(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RehearseWorkloadSvc(inner);
                         let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

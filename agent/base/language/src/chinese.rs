@@ -24,7 +24,7 @@ pub static CODES: LazyLock<Table> = LazyLock::new(|| {
     let files = code_files! {
         general alerts ends causes advice events records rejections delivery status evidence instances placement signs
         system checks starts backups connections requests volumes secrets files relations maintenance
-        abilities compose databases protection standbys addresses profiles
+        abilities compose databases protection standbys addresses profiles rehearsals
     };
     let with_codes =
         |(subject, file)| read(file).into_iter().map(move |(name, line)| (format!("{subject}.{name}"), line));

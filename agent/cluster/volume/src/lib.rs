@@ -11,7 +11,7 @@
 //! file system that it serves, so it can always exit, which releases everybody who waits for that file system.
 //!
 //! `inventory` runs in the agent. It lists the images and data directories of a host, also those without a server.
-//! `view` runs in a backup, which reads the volume as it was at one moment.
+//! `view` runs in a backup or a rehearsal, which reads the volume as it was at one moment.
 
 mod blocks;
 mod buffer;
@@ -28,10 +28,14 @@ mod view;
 
 pub use blocks::wire;
 pub use error::Error;
+pub use filesystem::dynamic_user::provide_directory;
 pub use host::{available, check_directory};
 pub use inventory::{Surveyor, originals_file};
 pub use settings::{Certificate, RunDirectory, Settings, VARIABLE};
-pub use view::open_view;
+pub use view::{
+    open_view,
+    standby::{StandbyView, mount_scratch},
+};
 
 use std::{io::Write as _, process::ExitCode};
 

@@ -53,6 +53,7 @@ convert_struct! {
         deadline_ms,
         addresses,
         drain_wait_ms,
+        rehearse_every_ms,
         port_protocols,
     }
     read {

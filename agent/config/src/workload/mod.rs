@@ -156,7 +156,7 @@ const KINDS: [(&str, Kind); 5] = [
     ("cron", Kind::Cron),
 ];
 
-pub(super) const KEYS: [&str; 27] = [
+pub(super) const KEYS: [&str; 28] = [
     "kind",
     "replicas",
     "priority",
@@ -183,6 +183,7 @@ pub(super) const KEYS: [&str; 27] = [
     "files",
     "reload",
     "after",
+    "rehearse",
     database::KEY,
 ];
 
@@ -268,6 +269,7 @@ fn workload(name: &str, section: &Section<'_>, file: &Path, mistakes: &mut Mista
         update: update(section, mistakes),
         hooks: hooks(section, mistakes),
         storage: StorageParts { data, database: None, volume: volume.map(Box::new) }.into(),
+        rehearse_every_ms: volume::rehearse_every(section, mistakes),
         ignored_paths: mistakes.or_default(ignored_paths(section)),
         metrics: metrics(section, mistakes),
         deadline_ms: mistakes.or_default(deadline(kind, section)),

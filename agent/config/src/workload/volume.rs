@@ -63,9 +63,19 @@ fn also(data: &Section<'_>) -> Result<Vec<String>, FileError> {
     written.iter().map(checked).collect()
 }
 
+pub(super) fn rehearse_every(workload: &Section<'_>, mistakes: &mut Mistakes) -> Option<u64> {
+    let section = mistakes.table(workload, "rehearse", &["every"])?;
+    mistakes.or_default(super::time(&section, "every", cluster_core::rehearsal::EVERY_MS))
+}
+
 /// Checks the settings of the workload that don't go with `copies`.
 pub(super) fn check(spec: &WorkloadSpec, workload: &Section<'_>, mistakes: &mut Mistakes) {
     if !spec.storage.has_volume() {
+        if spec.rehearse_every_ms.is_some() && !workload.may_be_misspelled("data", &super::KEYS) {
+            mistakes.add(
+                workload.bad("rehearse", "a rehearsal needs a volume; add data.copies, or remove this key"),
+            );
+        }
         return;
     }
     if spec.kind != Kind::Singleton {

@@ -1,7 +1,7 @@
 //! The condition of nodes, workloads and failures in one word, with a tone: good, warn, bad, or off for what is planned.
 
 pub use holdfast_proto::Tone;
-use holdfast_proto::v1::{self, CheckState, Failure, FailureState, ProtectionState};
+use holdfast_proto::v1::{self, CheckState, Failure, FailureState, ProtectionState, RehearsalResult};
 use minijinja::{Value, context};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +52,15 @@ impl Condition {
             ProtectionState::Suspended => word("suspended", Tone::Warn),
             ProtectionState::None => word("unprotected", Tone::Off),
             ProtectionState::Unspecified => UNKNOWN,
+        }
+    }
+
+    pub fn of_rehearsal(rehearsal: &v1::Rehearsal) -> Self {
+        match rehearsal.result() {
+            RehearsalResult::Passed => word("passed", Tone::Good),
+            RehearsalResult::Failed => word("failed", Tone::Bad),
+            RehearsalResult::Refused => word("refused", Tone::Off),
+            RehearsalResult::Inconclusive | RehearsalResult::Unspecified => word("inconclusive", Tone::Warn),
         }
     }
 

@@ -38,7 +38,7 @@ const CLUSTER_BYTES: usize = 63;
 /// As the engine abbreviates ids.
 const NAME_DIGITS: usize = 12;
 /// The engine answers only when it has read or written the whole image.
-const ARCHIVE_WITHIN: Duration = Duration::from_hours(12);
+pub(crate) const ARCHIVE_WITHIN: Duration = Duration::from_hours(12);
 
 /// The digits of the recorded id. An engine with another image store gives the same image another id.
 fn tag_of(image: &PinnedImage) -> &str {

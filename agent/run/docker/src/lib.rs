@@ -24,6 +24,7 @@ mod names;
 mod output;
 pub mod project;
 mod registry;
+pub mod sandbox;
 mod settings;
 mod text;
 

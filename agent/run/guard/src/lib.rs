@@ -21,6 +21,7 @@ pub mod outside;
 pub mod page;
 pub mod program;
 pub mod role_lease;
+pub mod sandbox;
 pub mod spec;
 pub mod state;
 pub mod sys;

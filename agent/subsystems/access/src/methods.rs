@@ -146,6 +146,8 @@ const METHODS: &[(&str, &[(&str, Needs)])] = &[
             // May give up data, too.
             ("MaintainDatabase", Needs::Role(Admin)),
             ("VerifyData", Needs::Role(Operator)),
+            // Runs the service once more, and reports its output.
+            ("RehearseWorkload", Needs::Role(Admin)),
             ("ListData", Needs::Role(Viewer)),
             // Gives up the writes that only other data has.
             ("ChooseData", Needs::Role(Admin)),

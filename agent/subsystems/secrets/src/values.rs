@@ -4,18 +4,19 @@ use cluster_core::{
     ledger::{Bytes, Piece, pieces},
     text::{Text, catalogue::secrets},
 };
+use serde::{Deserialize, Serialize};
 use std::{cmp::Reverse, collections::BTreeMap};
 
 /// Shorter lines of a value aren't masked, because they would match ordinary text.
 const MASKED_BYTES_MIN: usize = 4;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Value {
     pub version: u64,
     pub content: Bytes,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Values(pub(crate) BTreeMap<String, Value>);
 
 /// Separates the name of a secret from the version of an earlier value. No name has this character.
@@ -40,6 +41,22 @@ impl Values {
             }
         }
         Some(values)
+    }
+
+    /// These secrets, with their earlier values.
+    #[must_use]
+    pub fn only<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> Self {
+        let names: Vec<&str> = names.into_iter().collect();
+        let mut values = self.clone();
+        values
+            .0
+            .retain(|known, _| known.split(VERSION_MARK).next().is_some_and(|name| names.contains(&name)));
+        values
+    }
+
+    /// By the names of their files.
+    pub fn contents(&self) -> impl Iterator<Item = (&str, &[u8])> {
+        self.0.iter().map(|(name, value)| (name.as_str(), &value.content[..]))
     }
 
     /// The value of the secret, and its earlier ones.

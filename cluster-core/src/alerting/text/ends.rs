@@ -10,7 +10,7 @@ use crate::{
     ledger::{Alert, CHANNEL_FAILING, Cause, Failure, Ledger, NodeState, Subject},
     text::{
         Template, Text,
-        catalogue::{alerts, checks, compose, databases, ends, protection, volumes},
+        catalogue::{alerts, checks, compose, databases, ends, protection, rehearsals, volumes},
     },
 };
 
@@ -95,6 +95,7 @@ fn resolution(ledger: &Ledger, alert: &Alert) -> Text {
             volumes::RESOLVED.with(&[&label("workload")])
         }
         "ArchiveFailing" | "RestoreTestFailed" => databases::BACKUP_WORKS.with(&[&label("workload")]),
+        "RehearsalFailed" => rehearsals::RESOLVED.with(&[&label("workload"), &label("node")]),
         WORKLOAD_AT_RISK => protection::RESOLVED.with(&[&label("workload")]),
         "BackupOverdue" => ends::NEW_SNAPSHOT.with(&[&label("workload")]),
         "LedgerBackupOverdue" => ends::NEW_LEDGER_BACKUP.text(),

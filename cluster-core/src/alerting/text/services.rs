@@ -29,7 +29,7 @@ pub(in crate::alerting) fn add_to_summary(ledger: &Ledger, body: &mut Body) {
         }
         "Unplaceable" | SLOW_STOP | "BackupOverdue" | "NoStandby" | "StandbyBehind" | "DatabaseLogKept"
         | "DatabaseTrouble" | "ArchiveFailing" | "RestoreTestFailed" | "VolumeDown" | "VolumeUnprotected"
-        | "VolumeDegraded" | "VolumeFilling" | WORKLOAD_AT_RISK => {
+        | "VolumeDegraded" | "VolumeFilling" | "RehearsalFailed" | WORKLOAD_AT_RISK => {
             labels.get("workload").and_then(|name| of_workload(ledger, name))
         }
         _ => None,

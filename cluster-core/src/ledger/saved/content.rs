@@ -101,6 +101,7 @@ impl Workload {
         self.start_waits.finish(saved_at);
         self.address_waits.finish(saved_at);
         self.address_routes.clear();
+        self.rehearsals = None;
         self.restart_through = Generation::default();
         // An upgrade that hasn't converted the data doesn't continue.
         if let Some((database, upgrade)) = self

@@ -64,6 +64,7 @@ impl WorkloadSpec {
             after: _,
             alert_checks: _,
             ignored_paths: _,
+            rehearse_every_ms: _,
         } = self;
         let capabilities = driver.capabilities();
         let changes_commands = *exec != new.exec || *hooks != new.hooks;

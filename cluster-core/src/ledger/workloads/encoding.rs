@@ -61,6 +61,8 @@ struct Encoded<'s> {
     port_protocols: Cow<'s, BTreeMap<String, PortProtocol>>,
     #[serde(default, skip_serializing_if = "is_default")]
     ignored_paths: Cow<'s, [String]>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    rehearse_every_ms: Option<u64>,
 }
 
 impl Serialize for WorkloadSpec {
@@ -90,6 +92,7 @@ impl Serialize for WorkloadSpec {
             alert_checks: Cow::Borrowed(&self.alert_checks),
             port_protocols: Cow::Borrowed(&self.port_protocols),
             ignored_paths: Cow::Borrowed(&self.ignored_paths),
+            rehearse_every_ms: self.rehearse_every_ms,
             data: self.storage.snapshots().map(Cow::Borrowed),
             database: self.storage.servers().map(Cow::Borrowed),
             volume: self.storage.volume().map(Cow::Borrowed),
@@ -136,6 +139,7 @@ impl From<Encoded<'_>> for WorkloadSpec {
             alert_checks: encoded.alert_checks.into_owned(),
             port_protocols: encoded.port_protocols.into_owned(),
             ignored_paths: encoded.ignored_paths.into_owned(),
+            rehearse_every_ms: encoded.rehearse_every_ms,
             storage: storage.into(),
         }
     }

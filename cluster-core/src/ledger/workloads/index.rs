@@ -49,10 +49,12 @@ pub enum Mark {
     Directory,
     /// It hasn't accepted or proven the new value of a secret yet.
     Rotating,
+    /// It has `rehearse.every`, or a rehearsal that is under way or has failed.
+    Rehearsed,
 }
 
 impl Mark {
-    const ALL: [Self; 13] = [
+    const ALL: [Self; 14] = [
         Self::Unsettled,
         Self::Scheduled,
         Self::Data,
@@ -66,6 +68,7 @@ impl Mark {
         Self::FailingService,
         Self::Directory,
         Self::Rotating,
+        Self::Rehearsed,
     ];
 
     fn is_of(self, workload: &Workload) -> bool {
@@ -83,6 +86,11 @@ impl Mark {
             Self::FailingService => workload.failing_services().next().is_some(),
             Self::Directory => workload.directory.is_some(),
             Self::Rotating => workload.rotation.is_some(),
+            Self::Rehearsed => {
+                let known = workload.rehearsals.as_ref();
+                workload.spec.rehearse_every_ms.is_some()
+                    || known.is_some_and(|known| known.order.is_some() || !known.failures.is_empty())
+            }
         }
     }
 }

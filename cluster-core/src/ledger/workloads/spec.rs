@@ -87,6 +87,8 @@ pub struct WorkloadSpec {
     pub port_protocols: BTreeMap<String, PortProtocol>,
     /// `data.ignore`: where the service writes files that needn't move with it. From feature level 5 on.
     pub ignored_paths: Vec<String>,
+    /// `None`: a failover is rehearsed only on request. From feature level 5 on.
+    pub rehearse_every_ms: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -155,6 +157,7 @@ impl WorkloadSpec {
             alert_checks: Vec::new(),
             port_protocols: BTreeMap::new(),
             ignored_paths: Vec::new(),
+            rehearse_every_ms: None,
         }
     }
 

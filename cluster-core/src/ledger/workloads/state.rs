@@ -6,7 +6,7 @@ use crate::{
     ledger::{
         AddressRoute, AddressStatus, BackupStatus, CheckResult, DataRole, DeathRecord, FileAccess,
         HomeDirectory, LastHolder, LastWords, LeftData, LoadedSecrets, LossAccepted, NewestData, OverdueRun,
-        Reload, Restoring, Roles, Rotation, Run, ServerReport, ServiceStatus, is_default,
+        Rehearsals, Reload, Restoring, Roles, Rotation, Run, ServerReport, ServiceStatus, is_default,
     },
     text::Text,
     time::WallTime,
@@ -82,6 +82,9 @@ pub struct Workload {
     /// When clients waited for one of its addresses to move. From feature level 5 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub address_waits: StartWaits,
+    /// From feature level 5 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rehearsals: Option<Box<Rehearsals>>,
 }
 
 impl Workload {
@@ -120,6 +123,7 @@ impl Workload {
             file_access: BTreeMap::new(),
             address_routes: Vec::new(),
             address_waits: StartWaits::default(),
+            rehearsals: None,
         }
     }
 }

@@ -72,6 +72,10 @@ pub(in crate::ledger) fn check(spec: &WorkloadSpec) -> Checked {
         ignored.len() <= IGNORED_PATHS_MAX && ignored.iter().all(|path| WorkloadSpec::can_ignore(path)),
         || volumes::INVALID_IGNORED_PATHS.with(&[name, &IGNORED_PATHS_MAX]),
     )?;
+    let can_rehearse = |ms| spec.storage.has_volume() && crate::rehearsal::EVERY_MS.contains(&ms);
+    ensure(spec.rehearse_every_ms.is_none_or(can_rehearse), || {
+        says("rehearse.every needs data.copies, and a time from 10 s to 366 d")
+    })?;
     let update = &spec.update;
     ensure((1..=REPLICAS_MAX).contains(&update.max_unavailable), || {
         says("update.max_unavailable is out of range")

@@ -253,6 +253,7 @@ impl Workload {
             self.pauses.clear();
             self.start_waits = Default::default();
             self.address_waits = Default::default();
+            self.rehearsals = None;
             self.versions.clear();
             (self.good_version, self.update) = (0, None);
             self.start_instances(Some(entry.now), Feature::BackupAttempts.is_in(entry.level));

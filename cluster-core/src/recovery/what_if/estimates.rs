@@ -46,9 +46,13 @@ pub struct Starts {
 }
 
 impl Starts {
-    /// From the instances that serve now and weren't restarted since.
+    /// From the last rehearsal, which includes a recovery from a crash. Otherwise from the instances that serve now and weren't
+    /// restarted since.
     pub fn of(ledger: &Ledger) -> Self {
         let observed = |workload: &Workload| {
+            if let Some(ms) = workload.rehearsals.as_ref().and_then(|known| known.start_ms) {
+                return Some(Estimate { ms, observed: true });
+            }
             let placed = workload.slots.values().filter_map(|slot| slot.placement.as_ref());
             let times = placed.filter(|placement| placement.restarts == 0).filter_map(|placement| {
                 Some(placement.serves_since(workload.spec_of(placement))?.since_ms(placement.placed_at))

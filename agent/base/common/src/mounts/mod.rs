@@ -1,7 +1,10 @@
 //! File systems that should be mounted, and those that are.
 
+mod calls;
 pub mod database_file;
 pub mod volume;
+
+pub use calls::{attach, bind, change, detach};
 
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 use std::{
@@ -26,6 +29,24 @@ pub fn missing(path: &Path) -> Option<PathBuf> {
 #[must_use]
 pub fn mounted() -> Vec<PathBuf> {
     mount_points(&read(MOUNTED), 4).collect()
+}
+
+#[derive(Clone, Debug)]
+pub struct Mount {
+    pub point: PathBuf,
+    /// The type of its file system.
+    pub kind: String,
+    pub source: PathBuf,
+}
+
+/// All mounts that this process sees. Of those at one point, the last covers the others.
+#[must_use]
+pub fn table() -> Vec<Mount> {
+    let mount = |line: &str| {
+        let kind = line.split_once(" - ")?.1.split(' ').next()?.to_owned();
+        Some(Mount { point: mount_points(line, 4).next()?, kind, source: source_in(line)? })
+    };
+    read(MOUNTED).lines().filter_map(mount).collect()
 }
 
 /// Whether a file system is mounted at this path, which has no symbolic links.

@@ -37,6 +37,14 @@ pub fn format(device: &Path) -> Result<(), Error> {
     run("mke2fs", &format!("{options} {}", device.display()), 0)
 }
 
+/// For files that needn't survive a crash.
+pub fn format_scratch(device: &Path) -> Result<(), Error> {
+    let options = format!(
+        "-q -F -t ext4 -b {BLOCK_BYTES} -m 0 -O ^has_journal,sparse_super2 -E nodiscard,lazy_itable_init=1"
+    );
+    run("mke2fs", &format!("{options},num_backup_sb=0 {}", device.display()), 0)
+}
+
 /// Repairs a file system that is marked as damaged. Grows it, if that isn't possible later and delays no failover.
 pub fn prepare(device: &LoopDevice, usable_bytes: u64) -> Result<(), Error> {
     let found = Superblock::read(device)?;

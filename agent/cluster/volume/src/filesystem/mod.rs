@@ -3,14 +3,14 @@
 //! Any use of it may wait for the network without a limit. So it has threads of its own, and the server's main thread only
 //! exchanges `State` with them.
 
-mod dynamic_user;
+pub mod dynamic_user;
 pub mod ext4;
-mod further;
+pub mod further;
 pub mod handover;
 mod loop_setup;
 pub mod mount;
 pub mod original;
-mod owners;
+pub mod owners;
 mod sqlite;
 mod users;
 

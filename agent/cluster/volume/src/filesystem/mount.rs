@@ -1,4 +1,4 @@
-//! The system calls for mounts and loop devices.
+//! The mounts and loop devices of a volume.
 
 use super::{further::store, loop_setup};
 use crate::{
@@ -8,17 +8,14 @@ use crate::{
     settings::RunDirectory,
 };
 use holdfast_common::mounts;
+pub use holdfast_common::mounts::{attach, change, detach};
 use rustix::fs::{AtFlags, StatxFlags, statx};
 use std::{
-    ffi::CString,
     fs::{self, File},
     io,
     os::{
         fd::AsRawFd as _,
-        unix::{
-            ffi::OsStrExt as _,
-            fs::{MetadataExt as _, OpenOptionsExt as _, symlink},
-        },
+        unix::fs::{MetadataExt as _, OpenOptionsExt as _, symlink},
     },
     path::{Path, PathBuf},
 };
@@ -27,37 +24,6 @@ const LOOP_SET_CAPACITY: libc::Ioctl = 0x4c07;
 const LOOP_GET_FREE: libc::Ioctl = 0x4c82;
 /// Another process may take a free loop device first.
 const LOOP_ATTEMPTS: u32 = 32;
-
-pub fn attach(
-    source: &Path,
-    target: &Path,
-    kind: &str,
-    flags: libc::c_ulong,
-    options: &str,
-) -> io::Result<()> {
-    let (source, target) = (c_path(source)?, c_path(target)?);
-    let (kind, options) = (CString::new(kind)?, CString::new(options)?);
-    // SAFETY: the strings live through the call.
-    checked(unsafe {
-        libc::mount(source.as_ptr(), target.as_ptr(), kind.as_ptr(), flags, options.as_ptr().cast())
-    })
-    .map(drop)
-}
-
-pub fn change(target: &Path, flags: libc::c_ulong) -> io::Result<()> {
-    attach(Path::new("none"), target, "", flags, "")
-}
-
-/// The file system lives on until its last file is closed.
-pub fn detach(target: &Path) -> io::Result<()> {
-    let target = c_path(target)?;
-    // SAFETY: the string lives through the call.
-    checked(unsafe { libc::umount2(target.as_ptr(), libc::MNT_DETACH) }).map(drop)
-}
-
-fn c_path(path: &Path) -> io::Result<CString> {
-    Ok(CString::new(path.as_os_str().as_bytes())?)
-}
 
 /// Whether the top mount at this path is the volume.
 pub fn is_own(run: &RunDirectory, path: &Path) -> bool {
@@ -127,7 +93,7 @@ fn open_abort(run: &RunDirectory, file: &File) -> io::Result<File> {
 }
 
 /// Returns the path of the loop device, and the open device.
-pub(super) fn connect_free_device(backing: &File) -> Result<(PathBuf, File), Error> {
+pub fn connect_free_device(backing: &File) -> Result<(PathBuf, File), Error> {
     let control = host::open_loop_control()?;
     for _ in 0..LOOP_ATTEMPTS {
         // SAFETY: numbers only.

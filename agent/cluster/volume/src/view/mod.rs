@@ -9,6 +9,7 @@
 
 pub(crate) mod blocks;
 pub(crate) mod protocol;
+pub(crate) mod standby;
 
 use crate::{
     VIEW_COMMAND,
@@ -47,12 +48,12 @@ struct View {
 /// The view can't begin, or can't be mounted.
 pub fn open_view(path: &Path) -> io::Result<Option<Box<dyn FrozenView>>> {
     let Some(run) = RunDirectory::of_mount(path).filter(|run| run.views().exists()) else { return Ok(None) };
-    Ok(Some(Box::new(View::open(&run, path).map_err(io::Error::other)?)))
+    rustix::fs::syncfs(File::open(path)?).at("sync", path).map_err(io::Error::other)?;
+    Ok(Some(Box::new(View::open(&run).map_err(io::Error::other)?)))
 }
 
 impl View {
-    fn open(run: &RunDirectory, path: &Path) -> Result<Self, Error> {
-        rustix::fs::syncfs(File::open(path).at("open", path)?).at("sync", path)?;
+    fn open(run: &RunDirectory) -> Result<Self, Error> {
         let connection = UnixStream::connect(run.views()).at("connect to", &run.views())?;
         connection.set_read_timeout(Some(ANSWERS_WITHIN)).at("connect to", &run.views())?;
         let view = Self { connection, data: run.root().join(DATA) };

@@ -54,7 +54,7 @@ changes! {
         StartWorkloadRequest StopWorkloadRequest TakeOverSnapshotsRequest UnacknowledgeFailureRequest
         UndrainNodeRequest SwitchPrimaryRequest RebuildStandbyRequest PromoteStandbyRequest MaintainDatabaseRequest VerifyDataRequest
         ChooseDataRequest ReloadWorkloadRequest SetMaintenanceRequest DeleteSecretRequest StopClusterRequest
-        StartClusterRequest SetProfileRequest;
+        StartClusterRequest SetProfileRequest RehearseWorkloadRequest;
 }
 
 impl ChangeRequest for v1::SetSecretRequest {

@@ -20,6 +20,7 @@ mod nodes;
 mod outdated;
 mod protection;
 mod recordings;
+mod rehearsals;
 mod services;
 mod status;
 mod status_of_alerting;

@@ -66,6 +66,7 @@ impl ApiView<'_> {
             checks: checks::results(self.ledger, workload),
             spec: Some(spec(&workload.spec)),
             outdated: self.outdated(workload),
+            rehearsals: self.rehearsals(workload),
             versions: versions::of(workload),
             next_run_at: next_run(workload).map(timestamp),
             ..self.workload_state(name, workload)

@@ -29,7 +29,7 @@ use crate::{
     view::answer_size::without_excess_facts,
 };
 use cluster_core::{
-    ledger::{Body, Feature, Ledger, LossScope, Reply, Workload},
+    ledger::{Body, Feature, Ledger, LossScope, RehearsalChange, Reply, Workload},
     text::catalogue::starts,
 };
 use futures::stream::BoxStream;
@@ -266,6 +266,31 @@ impl WorkloadService for WorkloadApi {
             Ok(v1::RebuildStandbyResponse { workload: Some(self.show(&message.name)?) })
         };
         let forward = |channel, request| async move { at(channel).rebuild_standby(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
+    async fn rehearse_workload(
+        &self,
+        request: Request<v1::RehearseWorkloadRequest>,
+    ) -> Result<Response<v1::RehearseWorkloadResponse>, Status> {
+        let handle = async |call: Call, message: v1::RehearseWorkloadRequest| {
+            let v1::RehearseWorkloadRequest { name, node, snapshot, forget } = message;
+            let on = databases::find(&self.0, &node.unwrap_or_default())?;
+            let change = match snapshot {
+                Some(_) if forget => {
+                    return Err(errors::invalid("CONFLICTING_FIELDS", "set snapshot or forget"));
+                }
+                Some(id) => {
+                    let snapshot = Some(backups::find(&self.0, &call, &name, 0, &id).await?);
+                    RehearsalChange::Ordered { on, snapshot }
+                }
+                None if forget => RehearsalChange::Forgotten { on },
+                None => RehearsalChange::Ordered { on, snapshot: None },
+            };
+            self.write_command(&call, &name, Body::RehearsalChanged { name: name.clone(), change }).await?;
+            Ok(v1::RehearseWorkloadResponse { workload: Some(self.show(&name)?) })
+        };
+        let forward = |channel, request| async move { at(channel).rehearse_workload(request).await };
         self.0.change(request, forward, handle).await
     }
 

@@ -293,6 +293,7 @@ impl CliClient {
         rebuild_standby(RebuildStandbyRequest) -> RebuildStandbyResponse by WorkloadServiceClient within REQUEST_LIMIT;
         promote_standby(PromoteStandbyRequest) -> PromoteStandbyResponse by WorkloadServiceClient within REQUEST_LIMIT;
         maintain_database(MaintainDatabaseRequest) -> MaintainDatabaseResponse by WorkloadServiceClient within REQUEST_LIMIT;
+        rehearse_workload(RehearseWorkloadRequest) -> RehearseWorkloadResponse by WorkloadServiceClient within REQUEST_LIMIT;
         verify_data(VerifyDataRequest) -> VerifyDataResponse by WorkloadServiceClient within REQUEST_LIMIT;
         list_data(ListDataRequest) -> ListDataResponse by WorkloadServiceClient within REQUEST_LIMIT;
         choose_data(ChooseDataRequest) -> ChooseDataResponse by WorkloadServiceClient within REQUEST_LIMIT;

@@ -24,7 +24,8 @@ const VALUE_BYTES: usize = 200;
 const HIDDEN: &str = "***";
 
 /// Beginnings of names in the message, and what files have instead.
-const KEYS: [(&str, &str); 11] = [
+const KEYS: [(&str, &str); 12] = [
+    ("rehearse_every", "rehearse.every"),
     ("docker.shm_bytes", "docker.shm_size"),
     ("docker.entrypoint.command", "docker.entrypoint"),
     ("data.size_bytes", "data.size"),

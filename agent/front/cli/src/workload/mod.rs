@@ -19,6 +19,7 @@ pub(super) mod progress;
 pub(crate) mod protection;
 mod prune;
 pub(super) mod refresh;
+mod rehearse;
 pub(super) mod show;
 mod spec_text;
 pub(super) mod state;
@@ -96,6 +97,8 @@ pub enum WorkloadCommand {
     },
     /// Move the instances to other nodes, one at a time
     Migrate(MigrateArgs),
+    /// Start the service on each standby in a sandbox, to find out whether a failover would work. Clients notice nothing
+    Rehearse(rehearse::RehearseArgs),
     /// Make a standby of a database its primary, without a loss, and wait until it accepts writes
     Switch(SwitchArgs),
     /// Make a standby of a database or a volume copy the primary's data from scratch
@@ -168,6 +171,7 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
         }
         WorkloadCommand::Reload { workload, .. } => refresh::reload(session, &client, workload).await?,
         WorkloadCommand::Migrate(args) => return migrate::migrate(session, &client, args).await,
+        WorkloadCommand::Rehearse(args) => return rehearse::run(session, &client, args).await,
         WorkloadCommand::Switch(args) => database::switch(session, &client, args).await?,
         WorkloadCommand::Rebuild(args) => database::rebuild(session, &client, args).await?,
         WorkloadCommand::Promote(args) => database::promote(session, &client, args).await?,

@@ -126,6 +126,7 @@ pub fn show(workload: &Workload, view: RenderContext) -> String {
     );
     lines.extend((!workload.group.is_empty()).then(|| ("Group", or_dash(&workload.group.join(", ")))));
     lines.extend(super::protection::describe(workload));
+    lines.extend(super::rehearse::describe(workload, view));
     lines.extend(super::outdated::describe(workload));
     addresses::describe(workload, &mut lines);
     if let Some(spec) = &workload.spec {

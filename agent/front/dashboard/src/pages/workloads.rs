@@ -180,6 +180,7 @@ pub fn workload(frame: &Frame<'_>, shown: &WorkloadPage<'_>) -> String {
     let condition = Condition::of(workload.assess()).if_led(frame.has_leader);
     let schedule = workload.spec.as_ref().and_then(|spec| spec.schedule.as_ref());
     let next_run = workload.next_run_at.as_ref().zip(schedule);
+    let rehearsals = workload.rehearsals.iter().flat_map(|known| &known.results);
     let content = context! {
         next_run_in_zone => next_run.and_then(|(at, schedule)| holdfast_json::time_in_zone(at.seconds, &schedule.timezone)),
         condition => condition.value(),
@@ -187,6 +188,7 @@ pub fn workload(frame: &Frame<'_>, shown: &WorkloadPage<'_>) -> String {
         kind => kind(workload),
         protection => Condition::of_protection(workload).if_led(frame.has_leader).value(),
         standings => shown.standings.value(workload, ROOM),
+        rehearsals => rehearsals.map(|one| Condition::of_rehearsal(one).value()).collect::<Value>(),
         instances => Page::new(frame, instances, FEW_ROWS).value(instance),
         search => shown.search,
         has_search => workload.instances.len() > SEARCH_FROM || !shown.search.is_empty(),

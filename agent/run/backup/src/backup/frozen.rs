@@ -2,19 +2,18 @@
 
 use super::write::{Source, Summary, forget, write};
 use crate::{DataError, Snapshot, directory::Directory, output, restic::Restic};
-use holdfast_common::mounts::volume::{FrozenView, OpenView};
+use holdfast_common::mounts::{
+    bind,
+    volume::{FrozenView, OpenView},
+};
 use jiff::{SignedDuration, Timestamp};
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, Timespec, Timestamps, utimensat};
 use std::{
-    ffi::CString,
     fs::{self, Metadata},
     io,
-    os::{
-        fd::AsRawFd as _,
-        unix::{ffi::OsStrExt as _, fs::MetadataExt as _},
-    },
+    os::{fd::AsRawFd as _, unix::fs::MetadataExt as _},
     path::Path,
-    ptr, thread,
+    thread,
 };
 
 /// A write changes the time of its file first, and may then take this long.
@@ -94,16 +93,6 @@ fn touch(file: &Path, about: &Metadata) -> io::Result<()> {
         // The file is immutable or can only grow, so its size tells.
         Ok(()) | Err(rustix::io::Errno::PERM) => Ok(()),
         Err(errno) => Err(errno.into()),
-    }
-}
-
-fn bind(source: &Path, target: &Path) -> io::Result<()> {
-    let (source, target) =
-        (CString::new(source.as_os_str().as_bytes())?, CString::new(target.as_os_str().as_bytes())?);
-    // SAFETY: the strings live through the call.
-    match unsafe { libc::mount(source.as_ptr(), target.as_ptr(), ptr::null(), libc::MS_BIND, ptr::null()) } {
-        0 => Ok(()),
-        _ => Err(io::Error::last_os_error()),
     }
 }
 

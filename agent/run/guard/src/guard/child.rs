@@ -68,8 +68,11 @@ pub fn mount_proc() -> libc::c_int {
         {
             return -1;
         }
-        libc::mount(c"proc".as_ptr(), proc, c"proc".as_ptr(), FLAGS, none)
+        if libc::mount(c"proc".as_ptr(), proc, c"proc".as_ptr(), FLAGS, none) != 0 {
+            return -1;
+        }
     }
+    if crate::sandbox::is_inside() && crate::sandbox::protect_kernel_settings().is_err() { -1 } else { 0 }
 }
 
 /// Exits with 1 if the caller's PID namespace has processes other than its init and the caller, and with 0 otherwise.

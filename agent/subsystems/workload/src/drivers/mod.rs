@@ -14,13 +14,15 @@ use crate::{abilities::Abilities, exec_check::Runner};
 use cluster_core::{
     driver::exec::Process,
     host::OtherNetworks,
-    ids::{InstanceId, NodeId},
+    ids::{BootId, Generation, InstanceId, LeaseEpoch, NodeId},
+    lease::LONG_LEASE_MS,
     ledger::{Driver, Hook, ReloadSpec, Resources, Restoring, StopSignal, WorkloadSpec},
     text::Text,
 };
+use holdfast_common::private::secret_directory;
 use holdfast_guard::{
     client_files::{ClientFiles, UNLIMITED_MS},
-    spec::{GuardSpec, Step, Steps},
+    spec::{GuardSpec, LogLimits, Origin, Step, Steps},
 };
 use std::{
     collections::BTreeMap,
@@ -102,6 +104,52 @@ pub fn runtime(driver: &Driver) -> &dyn Runtime {
         Driver::Systemd(unit) => unit,
         Driver::Docker(container) => container,
         Driver::Compose(project) => &**project,
+    }
+}
+
+/// The specification of a guard, as far as the workload decides it. It has no lease, and no identity yet.
+#[must_use]
+pub fn without_placement(
+    spec: &WorkloadSpec,
+    ports: &BTreeMap<String, u16>,
+    earlier_secrets: &BTreeMap<String, u64>,
+) -> GuardSpec {
+    let variables = crate::files::variables_with(spec, earlier_secrets);
+    GuardSpec {
+        instance: InstanceId(0),
+        workload: spec.name.clone(),
+        index: 0,
+        generation: Generation(0),
+        epoch: LeaseEpoch::NONE,
+        boot: BootId(0),
+        version: 0,
+        node: String::new(),
+        agent_addr: String::new(),
+        command: spec.exec.command.clone(),
+        env: spec.environment(ports),
+        user: spec.exec.user.clone(),
+        working_dir: spec.exec.working_dir.clone(),
+        stop_timeout_ms: spec.recovery.stop_timeout_ms,
+        isolation_grace_ms: 0,
+        lease_ms: LONG_LEASE_MS,
+        logs: LogLimits::default(),
+        origin: Origin::default(),
+        secrets: variables
+            .iter()
+            .map(|(name, secret)| (name.clone(), secret_directory::resolved(secret)))
+            .collect(),
+        resources: spec.resources,
+        steps: Steps::default(),
+        outside: Vec::new(),
+        completes: false,
+        freeze_for_ms: 0,
+        ends_with: None,
+        group: None,
+        stop_method: None,
+        asks_for_lease: false,
+        volume: None,
+        used_volumes: Vec::new(),
+        shares_mounts: false,
     }
 }
 
