@@ -5,7 +5,10 @@ use crate::{
     project::{ANONYMOUS, EDITS_KEY, File, Mount, MountKind, Project, Service, Source, is_within, place_of},
 };
 use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 /// Says which services are added, removed or replaced. Services with the same change share a line.
 #[must_use]
@@ -93,7 +96,10 @@ pub fn may_hide_data(old: &Project, new: &Project) -> bool {
         |service: &Service| Vec::from_iter(service.list("volumes").map(|mount| mount["target"].clone()));
     old.services.iter().any(|(former, before)| {
         successors(old, former, new).into_iter().any(|(name, after)| {
-            name != former || !before.mounts.keys().eq(after.mounts.keys()) || passed(before) != passed(after)
+            name != former
+                || !before.mounts.keys().eq(after.mounts.keys())
+                || passed(before) != passed(after)
+                || (before.replicas <= 1 && after.replicas > 1)
         })
     })
 }
@@ -142,6 +148,27 @@ pub fn abandoned_mounts<'p>(old: &'p Project, new: &'p Project) -> Vec<MountPoin
                 let with_other = successors.iter().filter(|(_, after)| after.has_mount_at(target));
                 found.extend(with_other.map(|(service, _)| MountPoint { service, target }));
             }
+        }
+    }
+    found
+}
+
+/// The places where a service has the live files of a lender, and where `new` mounts something else.
+#[must_use]
+pub fn abandoned_loans<'p>(old: &'p Project, new: &'p Project) -> Vec<MountPoint<'p>> {
+    let lender_at = |project: &'p Project, service: &Service, target: &str| {
+        let source = service.list("volumes").find(|mount| mount["target"] == target)?["source"].as_str()?;
+        project.loans.values().find(|loan| Path::new(source).starts_with(&loan.path)).map(|loan| &loan.lender)
+    };
+    let mut found = Vec::new();
+    for (name, before) in &old.services {
+        for target in before.list("volumes").filter_map(|mount| mount["target"].as_str()) {
+            let Some(lender) = lender_at(old, before, target) else { continue };
+            let gets_other = |(_, after): &(&str, &Service)| {
+                after.has_mount_at(target) && lender_at(new, after, target) != Some(lender)
+            };
+            let with_other = successors(old, name, new).into_iter().filter(gets_other);
+            found.extend(with_other.map(|(service, _)| MountPoint { service, target }));
         }
     }
     found
@@ -209,6 +236,32 @@ mod tests {
         assert_eq!(exchanged_paths(&old, &renamed), [("volumes/old", "volumes/new")].into());
         assert_eq!(abandoned_mounts(&old, &with("web", "images:5000/db:2", "old")), []);
         assert_eq!(abandoned_mounts(&old, &with("web", "images:5000/cache", "new")), []);
+    }
+
+    #[test]
+    fn a_version_without_a_loan_abandons_the_live_files() {
+        let with = |source: &str| {
+            let volumes = json!([{ "source": source, "target": "/site" }]);
+            let service = Service {
+                definition: [("volumes".to_owned(), volumes)].into_iter().collect(),
+                ..Service::default()
+            };
+            Project { services: [("web".to_owned(), service)].into(), ..Project::default() }
+        };
+        let (source, path) = (Source::Path("/srv/site".into()), std::path::PathBuf::from("/live/site"));
+        let loan = crate::project::Loan {
+            lender: "cms".into(),
+            source,
+            data: "/live".into(),
+            root: path.clone(),
+            path,
+        };
+        let borrower = Project { loans: [("/srv/site".to_owned(), loan)].into(), ..with("/live/site") };
+        assert_eq!(
+            abandoned_loans(&borrower, &with("/srv/site")),
+            [MountPoint { service: "web", target: "/site" }]
+        );
+        assert_eq!(abandoned_loans(&borrower, &borrower), []);
     }
 
     #[test]

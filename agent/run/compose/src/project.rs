@@ -260,6 +260,18 @@ pub enum Content {
     Inline(String),
 }
 
+impl Content {
+    /// False if the content is unknown here.
+    #[must_use]
+    pub fn is(&self, bytes: &[u8]) -> bool {
+        match self {
+            Self::Installed(sum) => *sum == crate::checksum(bytes),
+            Self::Inline(encoded) => *encoded == BASE64_STANDARD.encode(bytes),
+            Self::Directory | Self::Secret(_) => false,
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Import {
     pub node: String,

@@ -37,4 +37,6 @@ templates! {
         start it again after the restore"
     4927 MUTUAL_LOAN "{0} and {1} would each mount a directory of the other; keep all that they share in one of them"
     4928 LOAN_MOVED "{1} keeps {0} in another place now; apply this project again"
+    4929 ROLLBACK_READS_ORIGINAL "that version takes {0} from the host, without what the services have written \
+        there since. Apply the earlier Compose file instead, which names the choices"
 }

@@ -8,7 +8,7 @@ use crate::{
 };
 use cluster_core::{
     ledger::{Body, FileSource, Ledger, WorkloadSpec},
-    text::catalogue::compose,
+    text::catalogue::{compose, relations},
 };
 use holdfast_compose::{
     differences,
@@ -51,10 +51,14 @@ fn secret_of(spec: &WorkloadSpec) -> Option<String> {
 
 async fn check_projects(api: &Api, present: &str, earlier: &str) -> Result<(), Status> {
     let (present, earlier) = (read_project(api, present).await?, read_project(api, earlier).await?);
-    differences::abandoned_mounts(&present, &earlier).first().map_or(Ok(()), |mount| {
-        let why = compose::ROLLBACK_ABANDONS_DATA.with(&[&mount.service, &mount.target]);
-        Err(errors::status(Code::FailedPrecondition, "NOT_SAVED", why))
-    })
+    let mut abandoned = differences::abandoned_mounts(&present, &earlier);
+    abandoned.extend(differences::abandoned_loans(&present, &earlier));
+    let why =
+        abandoned.first().map(|mount| compose::ROLLBACK_ABANDONS_DATA.with(&[&mount.service, &mount.target]));
+    let outdated = differences::outdated_sources(&present, &earlier);
+    let why =
+        why.or_else(|| outdated.first().map(|source| relations::ROLLBACK_READS_ORIGINAL.with(&[source])));
+    why.map_or(Ok(()), |why| Err(errors::status(Code::FailedPrecondition, "NOT_SAVED", why)))
 }
 
 async fn read_project(api: &Api, secret: &str) -> Result<Project, Status> {

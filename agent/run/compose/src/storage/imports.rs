@@ -99,8 +99,9 @@ impl Storage {
 
     /// Fails if this workload has given its data back, which is therefore outdated. So are the sources on other hosts.
     pub fn check_not_given_back(&self, project: &Project, workload: &str) -> Result<(), Error> {
-        // The files of the version and of lenders need no import.
-        let needs_no_import = project.data_paths().into_iter().all(|path| project.files.contains_key(path));
+        // The files of the version and of lenders need no import. The volumes of images aren't among the data paths.
+        let needs_no_import = project.data_paths().into_iter().all(|path| project.files.contains_key(path))
+            && self.record.returned.values().all(|import| exists(&import.source));
         let is_chosen = |node: &str| {
             self.valid_choice(project) == Choice::Workload
                 || project.imports.values().any(|import| import.node == node || import.replaces.is_some())

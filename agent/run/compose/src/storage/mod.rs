@@ -32,7 +32,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-const RECORD: &str = "holdfast.json";
+pub const RECORD: &str = "holdfast.json";
 const VERSION: u32 = 1;
 
 /// It moves with the data. Every later release must read this format.

@@ -124,7 +124,10 @@ impl Storage {
     fn check_not_covered(&self, former: &WrittenMount, plan: &Plan) -> Result<(), Error> {
         let (project, target) = (&plan.version.project, &former.target);
         let has_other_mount = |name: &&str| {
-            plan.services[*name].mounts.contains_key(target) || project.services[*name].has_mount_at(target)
+            // Each of several replicas gets an anonymous volume of the engine.
+            plan.services[*name].mounts.contains_key(target)
+                || project.services[*name].has_mount_at(target)
+                || (project.services[*name].replicas > 1 && is_within(&former.path, ANONYMOUS))
         };
         match self.record.last_use.services_of(former, project).into_iter().find(has_other_mount) {
             Some(service) if !is_empty(&self.root.join(&former.path))? => {

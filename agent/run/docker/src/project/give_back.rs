@@ -7,7 +7,7 @@ use crate::{
     image,
 };
 use bollard::{Docker, query_parameters::TagImageOptions};
-use cluster_core::text::catalogue::relations;
+use cluster_core::{ledger::FoundDirectory, text::catalogue::relations};
 use holdfast_compose::{
     Error as ProjectError,
     config::Request,
@@ -18,7 +18,7 @@ use holdfast_compose::{
 };
 use holdfast_mirror::{Context as _, Entry, marks, mirror};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs, io,
     net::IpAddr,
     os::unix::fs::{MetadataExt as _, chown},
@@ -38,6 +38,8 @@ pub struct GiveBack {
     data: PathBuf,
     /// The directories in the data, by where Compose's containers mount them from.
     sources: BTreeMap<PathBuf, PathBuf>,
+    /// Those that Compose has created. The project may have older containers, too.
+    services: BTreeSet<String>,
     /// The files that Compose reads.
     definitions: Vec<PathBuf>,
     /// The sources of earlier versions whose newest files stay in the workload's data.
@@ -104,6 +106,8 @@ impl GiveBack {
                 let path = match service.mounts.get(target) {
                     Some(known) if known.kind == MountKind::ReadOnlyFiles => continue,
                     Some(known) => known.path.clone(),
+                    // The data may still have an anonymous volume of an earlier version at that place.
+                    None if service.has_mount_at(target) => continue,
                     None => anonymous_path(container.service(), target),
                 };
                 let destination = match &mount.name {
@@ -153,9 +157,22 @@ impl GiveBack {
             workload: workload.to_owned(),
             data: data.to_owned(),
             sources,
+            services: created.iter().map(|container| container.service().to_owned()).collect(),
             definitions,
             left_behind,
         })
+    }
+
+    /// The destinations that have got files since they were copied in.
+    #[must_use]
+    pub fn written_originals(&self) -> Vec<PathBuf> {
+        let was_written = |destination: &&PathBuf| {
+            let mut found = FoundDirectory::default();
+            marks::copied_to(destination).is_some()
+                && marks::survey(destination, &mut found).is_ok()
+                && found.new_files > 0
+        };
+        self.sources.keys().filter(was_written).cloned().collect()
     }
 
     /// One pass of the copies, each beside its destination. Blocks.
@@ -176,8 +193,10 @@ impl GiveBack {
             keep_definitions(&self.definitions, destination)?;
         }
         for destination in self.sources.keys() {
-            if is_mount_point(destination) && destination.is_dir() {
-                kept.extend(exchange_content(destination)?);
+            // The operator's shell would follow the project's directory to its new name.
+            let is_project_directory = self.definitions.iter().any(|file| file.starts_with(destination));
+            if (is_mount_point(destination) || is_project_directory) && destination.is_dir() {
+                kept.extend(exchange_content(destination, &staging(destination))?);
                 marks::set_given_back(destination, &self.workload);
                 continue;
             }
@@ -198,7 +217,7 @@ impl GiveBack {
         Ok(kept)
     }
 
-    /// The project's directory may have been replaced, so Compose gets no file.
+    /// The files in the project's directory may have been replaced, so Compose gets none.
     pub async fn start(&self) -> Result<(), Error> {
         let docker = connect(&find_socket()).await.map_err(Error::Engine)?;
         let created = original::find(&docker, &self.project.name).await?;
@@ -210,7 +229,15 @@ impl GiveBack {
         }
         let mut command = self.program.command();
         command.current_dir("/").arg(format!("--project-name={}", self.project.name));
-        run(command, &["start"]).await
+        // Without a name, Compose would start all containers of the project.
+        if self.services.is_empty() {
+            return Ok(());
+        }
+        run(
+            command,
+            &Vec::from_iter(["start", "--"].into_iter().chain(self.services.iter().map(String::as_str))),
+        )
+        .await
     }
 }
 
@@ -334,33 +361,35 @@ fn staging_inside(mount_point: &Path) -> PathBuf {
     mount_point.join(format!("{IN_MOUNT_POINT}-copy"))
 }
 
-/// Replaces the entries of a mount point by those of its staged copy. Returns where the former ones are, if it had any.
-fn exchange_content(mount_point: &Path) -> Result<Option<PathBuf>, ProjectError> {
+/// Replaces the entries of a directory by those of its staged copy. Returns where the former ones are, if it had any.
+fn exchange_content(directory: &Path, staged: &Path) -> Result<Option<PathBuf>, ProjectError> {
+    let is_inside = staged.starts_with(directory);
     let move_entries = |from: &Path, to: &Path| -> Result<(), ProjectError> {
         for name in Entry::existing(from)?.names()? {
             // Earlier give-backs have kept these, and an adoption may have copied them in.
-            if !name.to_string_lossy().starts_with(IN_MOUNT_POINT) {
+            if !is_inside || !name.to_string_lossy().starts_with(IN_MOUNT_POINT) {
                 fs::rename(from.join(&name), to.join(&name)).at("rename", &from.join(&name))?;
             }
         }
         Ok(())
     };
-    let (staged, former) = (staging_inside(mount_point), mount_point.join(IN_MOUNT_POINT));
+    let former =
+        if is_inside { directory.join(IN_MOUNT_POINT) } else { directory.with_added_extension("holdfast") };
     fs::create_dir_all(&former).at("create", &former)?;
     // An interrupted give-back has left its files here.
     if !is_empty(&former)? {
         keep_aside(&former)?;
         fs::create_dir(&former).at("create", &former)?;
     }
-    move_entries(mount_point, &former)?;
+    move_entries(directory, &former)?;
     let kept = if fs::remove_dir(&former).is_ok() { None } else { Some(keep_aside(&former)?) };
-    move_entries(&staged, mount_point)?;
-    let about = fs::metadata(&staged).at("read", &staged)?;
-    chown(mount_point, Some(about.uid()), Some(about.gid()))
-        .and_then(|()| fs::set_permissions(mount_point, about.permissions()))
-        .at("set the owner and mode of", mount_point)?;
-    fs::remove_dir_all(&staged).at("remove", &staged)?;
-    sync(mount_point)?;
+    move_entries(staged, directory)?;
+    let about = fs::metadata(staged).at("read", staged)?;
+    chown(directory, Some(about.uid()), Some(about.gid()))
+        .and_then(|()| fs::set_permissions(directory, about.permissions()))
+        .at("set the owner and mode of", directory)?;
+    fs::remove_dir_all(staged).at("remove", staged)?;
+    sync(directory)?;
     Ok(kept)
 }
 
@@ -410,11 +439,26 @@ mod tests {
         for (number, text) in [(1, "2"), (2, "3")] {
             fs::create_dir(&staged).unwrap();
             fs::write(staged.join("table"), text).unwrap();
-            let kept = exchange_content(disk).unwrap().unwrap();
+            let kept = exchange_content(disk, &staged).unwrap().unwrap();
             assert_eq!(fs::read_to_string(disk.join("table")).unwrap(), text);
             assert_eq!(fs::read_to_string(kept.join("table")).unwrap(), number.to_string());
             assert_eq!(fs::read_dir(disk).unwrap().count(), number + 1);
         }
+    }
+
+    #[test]
+    fn a_project_directory_stays_the_same_directory() {
+        let place = tempfile::tempdir().unwrap();
+        let project = place.path().join("bot");
+        for (directory, text) in [(&project, "old"), (&staging(&project), "new")] {
+            fs::create_dir(directory).unwrap();
+            fs::write(directory.join(".holdfast.toml"), text).unwrap();
+        }
+        let inode = fs::metadata(&project).unwrap().ino();
+        let kept = exchange_content(&project, &staging(&project)).unwrap().unwrap();
+        let read = |directory: &PathBuf| fs::read_to_string(directory.join(".holdfast.toml")).unwrap();
+        assert_eq!([&project, &kept].map(read), ["new", "old"]);
+        assert!(fs::metadata(&project).unwrap().ino() == inode && !kept.starts_with(&project));
     }
 
     #[test]

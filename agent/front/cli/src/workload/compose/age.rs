@@ -32,6 +32,8 @@ impl Target<'_> {
 #[derive(Debug, PartialEq, Eq)]
 pub enum Age {
     Newer,
+    /// The data has no files there, although a service may have mounted that place before.
+    Unrivalled,
     /// It is copied in only if the data has nothing there.
     Unknown,
     /// The same, but this workload has copied it in before.
@@ -77,11 +79,33 @@ pub fn age(
         )),
         _ if target.choice == Choice::Workload && has_rival && !runs => Ok(Age::Rejected),
         _ if has_rival && (runs || existing.new_files > 0) => {
-            Err(choices(existing, target, &found.node, runs))
+            let mut sources = found.paths.values().chain(found.volumes.values());
+            let warning = match sources.any(|other| other.given_back_by.as_deref() == Some(name)) {
+                true => {
+                    ". The project was given back here, so --keep-data also drops all that Compose has written since"
+                }
+                false => "",
+            };
+            Err(choices(existing, target, &found.node, runs) + warning)
         }
         Some(_) => Ok(Age::Older),
         None if runs => Ok(Age::Newer),
         None => Ok(Age::Unknown),
+    }
+}
+
+/// Decides an unknown age by what the data has at the source's place.
+pub fn age_in_update(
+    existing: &ExaminedSource,
+    place: &ExaminedSource,
+    target: &Target<'_>,
+    node: &str,
+) -> Result<Age, String> {
+    match target.choice {
+        _ if place.bytes == 0 => Ok(Age::Unrivalled),
+        Choice::Workload => Ok(Age::Rejected),
+        Choice::Host => Ok(Age::Newer),
+        Choice::Newest => Err(choices(existing, target, node, false)),
     }
 }
 
@@ -174,6 +198,17 @@ mod tests {
         let given_back =
             ExaminedSource { new_files: 1, given_back_by: Some("shop".into()), ..Default::default() };
         assert_eq!(age_of(&given_back, true, &deleted(Choice::Newest)), Ok(Age::Newer));
+    }
+
+    #[test]
+    fn an_update_copies_a_new_source_in_unless_its_place_has_files() {
+        let age_with = |bytes, choice| {
+            let place = ExaminedSource { bytes, ..Default::default() };
+            age_in_update(&ExaminedSource::default(), &place, &shop(choice), "n1")
+        };
+        assert_eq!(age_with(0, Choice::Newest), Ok(Age::Unrivalled));
+        assert_eq!(age_with(4_096, Choice::Workload), Ok(Age::Rejected));
+        assert!(age_with(4_096, Choice::Newest).unwrap_err().contains("--replace-data"));
     }
 
     #[test]

@@ -231,8 +231,11 @@ impl Draft {
             workloads,
             &|source| outside.has(source),
         );
-        let imports::Planned { bytes: imported_bytes, replaces_data, is_unproven } =
-            imports::plan(&mut translation, &target, &found, &outside);
+        let places = imports::examine_places(client, &translation, &target, &options.data_path).await?;
+        let imports::Planned { bytes: imported_bytes, mut replaces_data, is_unproven } =
+            imports::plan(&mut translation, &target, &found, &outside, &places);
+        replaces_data |=
+            super::small_files::check(&mut translation, &target, site.source_node(), &options.data_path);
         super::elsewhere::check(client, &mut translation, &target, &found, workloads).await?;
         edits::plan(client, &mut translation, &target, site.source_node(), &options.data_path).await;
         translation.project.id =

@@ -139,9 +139,10 @@ async fn check_other_projects(
             continue;
         };
         let data = other.data.as_ref().map_or("", |data| data.path.as_str());
-        for source in
-            empty.iter().filter(|source| !theirs.replicates(source) && !is_private(source, &theirs.name))
-        {
+        // Another installation of the same project has volumes of the same names.
+        let is_own =
+            |source: &Source| theirs.name == translation.project.name && is_private(source, &theirs.name);
+        for source in empty.iter().filter(|source| !theirs.replicates(source) && !is_own(source)) {
             let Some(place) = place_of(&theirs.sources, source) else { continue };
             translation.refusals.push(format!(
                 "{source} would be empty, but the workload {} has had it, and keeps its files in {data}/{place}; copy them \

@@ -75,8 +75,16 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
     if !stopped.stopped || !stop::has_ended(&stopped) || !is_here {
         return Err(resume(&"it has moved, or hasn't stopped"));
     }
+    let written = give_back.written_originals();
     for kept in give_back.finish(&node).map_err(|error| resume(&error))? {
         eprintln!("holdfast: the earlier files are kept in {}", clean(&kept.to_string_lossy()));
+    }
+    for original in written {
+        eprintln!(
+            "holdfast: warning: {} had files that were written after it was copied in. The workload never had them, so they are \
+             only among the kept files",
+            clean(&original.to_string_lossy())
+        );
     }
     for source in &give_back.left_behind {
         eprintln!(

@@ -1,18 +1,22 @@
 //! Plans which volumes and directories of a host are copied in. Newer data is never replaced by older data unasked.
 
 use super::{
-    age::{Age, Target, age},
+    age::{Age, Target, age, age_in_update},
     outside::Outside,
 };
-use crate::client::request_ids;
+use crate::{
+    client::{CliClient, request_ids},
+    error::CliError,
+};
 use cluster_core::ledger::WorkloadSpec;
 use holdfast_common::size::size;
 use holdfast_compose::{
     differences, listing,
     project::{Access, Choice, Decision, Import, Project, Source, anonymous_path, is_within},
+    storage::RECORD,
     translate::Translation,
 };
-use holdfast_proto::v1::{ExamineProjectResponse, ExaminedContainer, ExaminedSource};
+use holdfast_proto::v1::{ExamineProjectRequest, ExamineProjectResponse, ExaminedContainer, ExaminedSource};
 use std::{collections::BTreeMap, fs, io, path::Path};
 
 const OF_DELETED_WORKLOAD: &str = ". If the deleted workload had this source from its host, add --keep-data on the host \
@@ -57,12 +61,32 @@ fn examined<'f>(source: &Source, found: &'f ExamineProjectResponse) -> Option<&'
     }
 }
 
-/// Sets the project's imports.
+/// What the data has where an update mounts new sources, by their paths in it. A removed service or a failed version may have
+/// used such a place. Empty if the data isn't mounted.
+pub async fn examine_places(
+    client: &CliClient,
+    translation: &Translation,
+    target: &Target<'_>,
+    data_path: &str,
+) -> Result<BTreeMap<String, ExaminedSource>, CliError> {
+    let new = new_sources(translation, target.earlier);
+    let is_update = target.earlier.is_some() && translation.project.as_compose && !new.is_empty();
+    let Some(node) = target.node.filter(|_| is_update) else { return Ok(BTreeMap::new()) };
+    let live = |path: &str| format!("{data_path}/{path}");
+    let paths = new.keys().map(String::as_str).chain([RECORD]).map(live).collect();
+    let question = ExamineProjectRequest { node: node.to_owned(), paths, ..Default::default() };
+    let found = client.examine_project(question).await?.paths;
+    let places = new.into_keys().filter(|_| found.contains_key(&live(RECORD)));
+    Ok(places.map(|path| (path.clone(), found.get(&live(&path)).cloned().unwrap_or_default())).collect())
+}
+
+/// Sets the project's imports. `places` is the result of `examine_places`.
 pub fn plan(
     translation: &mut Translation,
     target: &Target<'_>,
     found: &ExamineProjectResponse,
     outside: &Outside,
+    places: &BTreeMap<String, ExaminedSource>,
 ) -> Planned {
     let (node, is_adopted) = (&found.node, !found.containers.is_empty());
     let mut planned = Planned::default();
@@ -87,7 +111,12 @@ pub fn plan(
         let what = described(&path, &source);
         // An edit of a small file reaches the data with the version.
         let new_files = if translation.project.files.contains_key(&path) { 0 } else { existing.new_files };
-        match age(&source, &ExaminedSource { new_files, ..existing.clone() }, target, found) {
+        let judged = age(&source, &ExaminedSource { new_files, ..existing.clone() }, target, found);
+        let judged = match (judged, places.get(&path)) {
+            (Ok(Age::Unknown), Some(place)) => age_in_update(existing, place, target, &found.node),
+            (judged, _) => judged,
+        };
+        match judged {
             Err(why) => {
                 let may_be_of_host =
                     outside.has(&source) && target.image.is_some() && existing.copied_to.is_none();
@@ -98,8 +127,8 @@ pub fn plan(
                 report.add(what, &age, &found.node, existing.bytes);
                 planned.bytes += existing.bytes;
                 planned.replaces_data |= age == Age::Newer;
-                planned.is_unproven |= age == Age::Unknown;
-                let replaces = (age == Age::Newer).then(request_ids::next);
+                planned.is_unproven |= matches!(age, Age::Unknown | Age::Unrivalled);
+                let replaces = matches!(age, Age::Newer | Age::Unrivalled).then(request_ids::next);
                 translation
                     .project
                     .imports
@@ -193,7 +222,7 @@ impl Report {
         match age {
             Age::Older => self.older.push(what),
             Age::Rejected => self.rejected.push(what),
-            Age::Newer | Age::Unknown => {
+            Age::Newer | Age::Unrivalled | Age::Unknown => {
                 let (sources, total) = self.copied.entry(node.to_owned()).or_default();
                 sources.push(what);
                 *total += bytes;

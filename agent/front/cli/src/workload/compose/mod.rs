@@ -16,6 +16,7 @@ mod networks;
 mod outside;
 mod sharing;
 pub(super) mod show;
+mod small_files;
 mod spec;
 mod stored;
 
