@@ -48,8 +48,9 @@ pub fn commands() -> Vec<Command> {
     let at = WallTime(1_700_000_000_000 + next * 10);
     let health = crate::level_5_health::bodies(next, at, GENERATION.next().next());
     let profile = profile_change(next + health.len() as u64);
+    let rehearsals = crate::level_5_rehearsals::bodies(next + (health.len() + profile.len()) as u64, NAME);
     (1..)
-        .zip(bodies.into_iter().chain(restore).chain(health).chain(profile))
+        .zip(bodies.into_iter().chain(restore).chain(health).chain(profile).chain(rehearsals))
         .map(|(request, body)| command(5, request, request * 10, body))
         .collect()
 }

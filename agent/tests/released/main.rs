@@ -11,6 +11,7 @@ mod level_4_project;
 mod level_4_site;
 mod level_5;
 mod level_5_health;
+mod level_5_rehearsals;
 
 use cluster_core::{
     ids::LogId,

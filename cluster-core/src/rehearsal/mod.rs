@@ -79,6 +79,7 @@ pub fn hosts_for_snapshot(ledger: &Ledger, workload: &Workload) -> Vec<NodeId> {
     let suitable = ledger.nodes.iter().filter(|(id, node)| {
         Some(**id) != running
             && node.is_there()
+            && !node.scheduling.is_drained()
             && node.profile.role == Role::Member
             && fulfils(&workload.spec.placement.require, node)
     });

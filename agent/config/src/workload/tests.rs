@@ -418,6 +418,17 @@ fn further_directories_need_level_5_and_a_restart() {
 }
 
 #[test]
+fn rehearsals_need_a_volume_and_level_5_but_no_restart() {
+    let every = |time: &str| format!("{}rehearse.every = '{time}'", with_data("copies = 3"));
+    let spec = one(&every("1d"));
+    assert_eq!((spec.rehearse_every_ms, spec.needed_level()), (Some(86_400_000), 5));
+    assert!(!one(&with_data("copies = 3")).needs_new_instance(&spec));
+    assert_eq!(from_wire(&to_wire(&spec)), Ok(spec));
+    assert!(error_text(&every("1s")).contains("rehearse.every"));
+    assert!(error_text(&format!("{EXEC}rehearse.every = '1d'")).contains("needs a volume"));
+}
+
+#[test]
 fn ignored_paths_need_level_5_and_no_restart() {
     for keys in ["copies = 3", "backup.to = '/mnt/backup'"] {
         let plain = one(&with_data(keys));

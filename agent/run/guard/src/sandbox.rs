@@ -7,7 +7,7 @@ pub const OWN_DIRECTORY: &str = "/.holdfast-rehearsal";
 const OWN_DIRECTORY_FOR_C: &CStr = c"/.holdfast-rehearsal";
 
 /// The parts of /proc that set something for the whole host.
-const OF_HOST: [&CStr; 7] = [
+pub const OF_HOST: [&CStr; 7] = [
     c"/proc/sys",
     c"/proc/sysrq-trigger",
     c"/proc/irq",
@@ -17,7 +17,7 @@ const OF_HOST: [&CStr; 7] = [
     c"/proc/scsi",
 ];
 /// These settings belong to the sandbox's own network.
-const OF_SANDBOX: &CStr = c"/proc/sys/net";
+pub const OF_SANDBOX: &CStr = c"/proc/sys/net";
 
 #[must_use]
 pub fn is_inside() -> bool {

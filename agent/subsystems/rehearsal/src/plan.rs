@@ -4,7 +4,7 @@ use crate::error::{Context as _, NotTried};
 use cluster_core::{
     host::Provision,
     ids::{Generation, NodeId},
-    ledger::{Ledger, RehearsalReport, RehearsalRun, Workload, WorkloadSpec},
+    ledger::{BindMount, Driver, Ledger, RehearsalReport, RehearsalRun, Workload, WorkloadSpec},
     rehearsal,
     text::{Text, WithIds, catalogue::rehearsals},
     time::WallTime,
@@ -93,12 +93,27 @@ impl Plan {
         self.members.iter().map(|member| &member.spec)
     }
 
+    /// The paths of the host that containers mount.
+    pub fn mounted_paths(&self) -> Vec<PathBuf> {
+        self.specs().flat_map(host_paths).map(PathBuf::from).collect()
+    }
+
     pub fn has_units(&self) -> bool {
         self.specs().any(|spec| spec.driver.unit().is_some())
     }
 
     pub fn has_containers(&self) -> bool {
         self.specs().any(|spec| spec.driver.capabilities().uses_containers)
+    }
+}
+
+pub fn host_paths(spec: &WorkloadSpec) -> Vec<&str> {
+    match &spec.driver {
+        Driver::Exec | Driver::Systemd(_) => Vec::new(),
+        Driver::Docker(container) => {
+            container.volumes.iter().filter_map(|volume| Some(BindMount::parse(volume)?.host)).collect()
+        }
+        Driver::Compose(project) => project.host_paths.iter().map(String::as_str).collect(),
     }
 }
 
@@ -131,11 +146,16 @@ pub struct Directory {
 
 #[derive(Default, Serialize, Deserialize)]
 pub struct HostFacts {
-    pub addresses: Vec<IpAddr>,
+    /// Each after the name of its interface.
+    pub addresses: Vec<(String, IpAddr)>,
     /// The TCP ports on which the host's own programs listen.
     pub ports: BTreeSet<u16>,
     /// The mount points and sockets of the host that the sandbox lacks.
     pub withheld: BTreeSet<String>,
+    /// What containers mount, although the sandbox lacks it.
+    pub missed: BTreeSet<String>,
+    /// The mount points of read-only file systems.
+    pub read_only: Vec<PathBuf>,
 }
 
 /// As `RehearsalReport`, with texts that keep their ids in JSON.

@@ -1,7 +1,8 @@
 //! Finds the containers that a sandbox can't hold, because they would get the host's devices or its privileges.
 
+use crate::{plan::host_paths, sandbox::HOST_CAPABILITIES};
 use cluster_core::{
-    ledger::{BindMount, Driver, FileSource, WorkloadSpec},
+    ledger::{FileSource, WorkloadSpec},
     text::{Text, catalogue::rehearsals},
 };
 use holdfast_compose::{
@@ -9,6 +10,7 @@ use holdfast_compose::{
     translate::is_engine_socket,
 };
 use holdfast_secrets::Values;
+use rustix::thread::CapabilitySet;
 use std::path::Path;
 
 /// The sandbox has these, too.
@@ -18,19 +20,13 @@ const HARMLESS_DEVICES: [&str; 6] =
 const DEVICE_KEYS: [&str; 3] = ["devices", "device_cgroup_rules", "gpus"];
 
 pub fn find(spec: &WorkloadSpec, secrets: &Values) -> Option<Text> {
-    match &spec.driver {
-        Driver::Exec | Driver::Systemd(_) => None,
-        Driver::Docker(container) => {
-            let mounts = container.volumes.iter().filter_map(|volume| BindMount::parse(volume));
-            of_host_paths(&spec.name, mounts.map(|mount| mount.host))
-        }
-        Driver::Compose(project) => of_host_paths(&spec.name, project.host_paths.iter().map(String::as_str))
-            .or_else(|| of_services(&spec.name, &project_of(spec, secrets)?)),
-    }
+    of_host_paths(&spec.name, host_paths(spec).into_iter())
+        .or_else(|| of_services(&spec.name, &project_of(spec, secrets)?))
 }
 
-/// `None` if this host lacks its secret. Then it can't start either.
+/// `None` for another driver, and if this host lacks the project's secret. Then it can't start either.
 pub fn project_of(spec: &WorkloadSpec, secrets: &Values) -> Option<Project> {
+    spec.compose()?;
     let file = spec.files.get(&Installation::of(&spec.name).project().display().to_string())?;
     let encoded = match &file.source {
         FileSource::Secret(name) => &secrets.get(name).ok()?[..],
@@ -57,6 +53,10 @@ fn of_services(workload: &str, project: &Project) -> Option<Text> {
         if definition.get("privileged").is_some_and(|privileged| privileged == true) {
             return Some(rehearsals::PRIVILEGED.with(&[&workload, name]));
         }
+        let mut added = service.list("cap_add").filter_map(|capability| capability.as_str());
+        if let Some(capability) = added.find(|capability| acts_on_host(capability)) {
+            return Some(rehearsals::NEEDS_CAPABILITY.with(&[&workload, name, &capability]));
+        }
         let reserved =
             definition.get("deploy").and_then(|deploy| deploy.pointer("/resources/reservations/devices"));
         let mut lists = DEVICE_KEYS.iter().filter_map(|key| definition.get(*key)).chain(reserved);
@@ -65,6 +65,12 @@ fn of_services(workload: &str, project: &Project) -> Option<Text> {
         let device = first.as_str().map_or_else(|| first.to_string(), str::to_owned);
         Some(rehearsals::USES_DEVICE.with(&[&workload, &device]))
     })
+}
+
+fn acts_on_host(capability: &str) -> bool {
+    let name = capability.to_ascii_uppercase();
+    let known = CapabilitySet::from_name(name.trim_start_matches("CAP_"));
+    name == "ALL" || known.is_some_and(|known| HOST_CAPABILITIES.contains(&known))
 }
 
 #[cfg(test)]
@@ -85,6 +91,7 @@ mod tests {
             (json!({ "privileged": true }), "web of shop is privileged"),
             (json!({ "devices": [{ "source": "/dev/ttyUSB0" }] }), "device /dev/ttyUSB0,"),
             (json!({ "devices": ["/dev/dri:/dev/dri"] }), "/dev/dri"),
+            (json!({ "cap_add": ["NET_ADMIN", "cap_sys_time"] }), "capability cap_sys_time"),
             (json!({ "gpus": "all" }), "device all"),
             (
                 json!({ "deploy": { "resources": { "reservations": { "devices": [{ "count": 1 }] } } } }),

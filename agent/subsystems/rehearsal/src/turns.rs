@@ -36,6 +36,8 @@ const OUTCOME_BYTES: u64 = 1 << 20;
 struct Turn {
     workload: String,
     order: u64,
+    /// The newest version among the workloads of the sandbox, when the turn began.
+    version: u64,
 }
 
 /// Runs until the agent exits.
@@ -62,7 +64,8 @@ impl Turn {
         let identity = &local.identity;
         ledger.nodes.get(&identity.node).filter(|node| node.session == identity.session)?;
         let turns = ledger.workloads.marked(Mark::Rehearsed).filter_map(|(name, workload)| {
-            Some(Self { workload: name.to_owned(), order: rehearsal::turn_of(workload, identity.node)?.id })
+            let order = rehearsal::turn_of(workload, identity.node)?.id;
+            Some(Self { workload: name.to_owned(), order, version: newest_version(ledger, workload) })
         });
         turns.min_by_key(|turn| turn.order)
     }
@@ -77,6 +80,9 @@ impl Turn {
 
     fn obstacle(&self, ledger: &Ledger, local: &LocalNode) -> Option<Text> {
         match self.workload(ledger, local) {
+            Some(workload) if newest_version(ledger, workload) != self.version => {
+                Some(rehearsals::CHANGED.with(&[&self.workload]))
+            }
             Some(workload) => {
                 rehearsal::conflict(ledger, &rehearsal::members(ledger, workload), local.identity.node)
             }
@@ -140,6 +146,10 @@ impl Turn {
         }
         tracing::info!(workload = self.workload, "a rehearsal is over");
     }
+}
+
+fn newest_version(ledger: &Ledger, workload: &Workload) -> u64 {
+    rehearsal::members(ledger, workload).iter().map(|member| member.version).max().unwrap_or_default()
 }
 
 async fn run(plan: &Plan) -> Result<Outcome, NotTried> {

@@ -2,7 +2,7 @@
 
 templates! {
     7800 ORDERED "a rehearsal of {0} was ordered"
-    7801 FORGOTTEN "the failed rehearsals of {0} no longer count"
+    7801 FORGOTTEN "failed rehearsals of {0} were forgotten"
     7802 NO_VOLUME "{0} has no volume, so a failover can't be rehearsed; that needs data.copies. If it has \
         snapshots, rehearse one with --snapshot"
     7803 NO_SNAPSHOT "{0} has no such snapshot of a data directory"
@@ -37,4 +37,7 @@ templates! {
     7831 EXITED "it has exited with code {0}"
     7832 HAS_SAID "{0}; its output has: {1}"
     7833 NOT_RESTORED "the snapshot can't be restored: {0}"
+    7834 CHANGED "{0} was changed meanwhile"
+    7835 DISK_FULL "it writes to {0}, which is full on this host"
+    7836 NEEDS_CAPABILITY "the service {1} of {0} has the capability {2}, so it can't be isolated"
 }

@@ -258,6 +258,16 @@ pub const ALL: &[Scenario] = &[
         run: volumes::life::run,
     },
     Scenario {
+        name: "volume-rehearsals",
+        about: "a rehearsal finds a standby's fault, reaches nothing outside its sandbox, and ends with its agent",
+        short: 1,
+        usual: 5,
+        load: Load::Heavy,
+        namespaces: true,
+        peer: Some("mke2fs"),
+        run: volumes::rehearsals::run,
+    },
+    Scenario {
         name: "volume-backups",
         about: "snapshots of a volume that is being written, without hooks: each shows one moment",
         short: 2,

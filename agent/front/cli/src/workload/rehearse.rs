@@ -31,11 +31,12 @@ pub struct RehearseArgs {
 /// The exit code is 0 only if the rehearsal has passed on each host.
 pub async fn run(session: &Session, client: &CliClient, args: RehearseArgs) -> Result<u8, CliError> {
     let RehearseArgs { workload: name, on, snapshot, forget } = args;
+    let place = on.as_deref().map(|node| format!(" on {}", or_dash(node))).unwrap_or_default();
     let request = RehearseWorkloadRequest { name: name.clone(), node: on, snapshot, forget };
     let mut workload = client.rehearse_workload(request).await?.workload.unwrap_or_default();
     if forget {
         session.answer(&workload, |_| {
-            format!("The failed rehearsals of {} no longer count.\n", or_dash(&name))
+            format!("The failed rehearsals of {}{place} no longer count.\n", or_dash(&name))
         })?;
         return Ok(0);
     }

@@ -1,7 +1,7 @@
 //! The control group of a sandbox, in the hierarchy of version 2. systemd and the engine in the sandbox take it for the root.
 
 use crate::error::{Context as _, NotTried};
-use holdfast_common::mounts;
+use holdfast_common::mounts::{self, Mount};
 use std::{
     fs, io,
     path::{Path, PathBuf},
@@ -16,7 +16,10 @@ pub struct ControlGroup(PathBuf);
 impl ControlGroup {
     /// Replaces the empty group that a killed rehearsal has left.
     pub fn create(name: &str) -> Result<Self, NotTried> {
-        let hierarchy = mounts::table().into_iter().find(|mount| mount.kind == "cgroup2");
+        // A later mount may cover one.
+        let is_usable =
+            |mount: &Mount| mount.kind == "cgroup2" && mount.point.join("cgroup.controllers").exists();
+        let hierarchy = mounts::table().into_iter().find(is_usable);
         let hierarchy = hierarchy.ok_or("no cgroup2 file system is mounted").to("create a control group")?;
         let group = Self(hierarchy.point.join(name));
         group.remove().and_then(|()| fs::create_dir(&group.0)).to("create a control group")?;

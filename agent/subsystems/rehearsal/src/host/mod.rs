@@ -5,14 +5,16 @@
 
 mod control_group;
 mod data;
+mod facts;
 mod memory;
 mod root;
+mod space;
 mod watch;
 
 use crate::{
     INIT_COMMAND,
     error::{Context as _, NotTried, checked},
-    plan::{self, HostFacts, Outcome, Plan, Scene},
+    plan::{self, Outcome, Plan, Scene},
     refusals,
     sandbox::{self, Entrance, OWN_DIRECTORY},
 };
@@ -22,9 +24,10 @@ use cluster_core::{
 };
 use control_group::ControlGroup;
 use data::Data;
-use holdfast_common::{interfaces, mounts, netlink::tcp_sockets, user::DEFAULT_PATH};
+use holdfast_common::{mounts, user::DEFAULT_PATH};
 use holdfast_docker::sandbox::{Needs, Supplies};
 use root::Root;
+use space::Space;
 use std::{
     fs::{self, File},
     io::{self, BufReader},
@@ -56,6 +59,7 @@ fn rehearse(plan: Plan, watch: &Watch) -> Result<Outcome, Outcome> {
         Err(holdfast_volume::Error::NoSpace { .. }) => Err(NotTried(rehearsals::LOW_SPACE.text())),
         other => other.to("create a file system"),
     }?;
+    let space = Space::watch(&scratch);
     let root = Root::assemble(&scratch, &plan)?;
     let supplies = plan.has_containers().then(|| collect_supplies(&plan, &root)).transpose()?;
     let mut data = Data::restore_snapshots(&plan, &root)?;
@@ -63,7 +67,7 @@ fn rehearse(plan: Plan, watch: &Watch) -> Result<Outcome, Outcome> {
     data.open_views(&plan, &root, watch)?;
     let mounted_after = began.elapsed();
 
-    let host = host_facts(&root);
+    let host = facts::collect(&plan, &root);
     let entrance =
         Entrance { root: root.path().to_owned(), group: group.processes(), has_units: plan.has_units() };
     let scene = Scene { plan, directories: data.directories.clone(), supplies, host };
@@ -71,8 +75,14 @@ fn rehearse(plan: Plan, watch: &Watch) -> Result<Outcome, Outcome> {
     // A view that has ended, or a full disk, makes any service fail.
     data.confirm()?;
     if let Outcome::Ran(findings) = &mut outcome {
-        if !findings.failed.is_empty() && root.is_full() {
+        if !findings.failed.is_empty() && space.has_run_short() {
             return Err(NotTried(rehearsals::LOW_SPACE.text()).into());
+        }
+        if let Some(point) = root.full_and_written().filter(|_| findings.failed.is_empty()) {
+            return Err(Outcome::failure(
+                &scene.plan.members[0].spec.name,
+                rehearsals::DISK_FULL.with(&[&point.display().to_string()]),
+            ));
         }
         findings.took_ms += u64::try_from(mounted_after.as_millis()).unwrap_or_default();
         findings.data_at = data.taken_at;
@@ -131,18 +141,6 @@ fn collect_supplies(plan: &Plan, root: &Root) -> Result<Supplies, Outcome> {
     let archive = root.inside(Path::new(OWN_DIRECTORY)).join(sandbox::IMAGES);
     runtime.block_on(supplies.export(&engine.socket, &archive)).to("copy the images")?;
     Ok(supplies)
-}
-
-fn host_facts(root: &Root) -> HostFacts {
-    let addresses = interfaces::addresses().unwrap_or_default().into_iter();
-    let sockets = fs::read("/proc/net/unix").unwrap_or_default();
-    let sockets = String::from_utf8_lossy(&sockets);
-    let sockets = sockets.lines().filter_map(|line| Some(line[line.find(" /")? + 1..].to_owned()));
-    HostFacts {
-        addresses: addresses.filter(|address| !address.is_for_guests()).map(|address| address.ip).collect(),
-        ports: tcp_sockets::listeners().unwrap_or_default().iter().map(|one| one.address.port()).collect(),
-        withheld: root.left_out().map(|point| point.display().to_string()).chain(sockets).collect(),
-    }
 }
 
 fn run_sandbox(root: &Root, entrance: &Entrance, scene: &Scene, watch: &Watch) -> Result<Outcome, NotTried> {

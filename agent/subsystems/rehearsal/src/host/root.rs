@@ -13,6 +13,7 @@ use crate::{
 use cluster_core::ledger::Secret;
 use holdfast_common::mounts::{self, Mount};
 use holdfast_guard::sys::OWN_PROGRAM;
+use rustix::fs::{StatVfs, StatVfsMountFlags, XattrFlags, getxattr, setxattr};
 use std::{
     cell::Cell,
     collections::{BTreeMap, BTreeSet},
@@ -34,13 +35,22 @@ const LOCAL_KINDS: [&str; 13] = [
 const KERNEL_DIRECTORIES: [&str; 4] = ["/proc", "/sys", "/dev", "/run"];
 /// Of a single file that is a mount point, as `/etc/hosts` is in a container.
 const FILE_BYTES_MAX: u64 = 16 << 20;
-const FULL_BELOW_BYTES: u64 = 16 << 20;
+const ACCESS_LISTS: [&str; 2] = ["system.posix_acl_access", "system.posix_acl_default"];
+const ACCESS_LIST_BYTES: usize = 64 << 10;
 
 pub struct Root {
     scratch: PathBuf,
     path: PathBuf,
     directories: Cell<usize>,
+    overlays: Vec<Overlay>,
     left_out: Vec<PathBuf>,
+}
+
+struct Overlay {
+    point: PathBuf,
+    /// Has what the sandbox has written.
+    upper: PathBuf,
+    of_host: StatVfs,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -57,6 +67,7 @@ impl Root {
             scratch: scratch.to_owned(),
             path: scratch.join("root"),
             directories: Cell::new(0),
+            overlays: Vec::new(),
             left_out,
         };
         fs::create_dir(&root.path).to("create a directory")?;
@@ -87,8 +98,21 @@ impl Root {
         self.left_out.iter()
     }
 
-    pub fn is_full(&self) -> bool {
-        mounts::volume::free_bytes(&self.scratch).is_ok_and(|free| free < FULL_BELOW_BYTES)
+    pub fn read_only(&self) -> Vec<PathBuf> {
+        let is_read_only = |overlay: &&Overlay| overlay.of_host.f_flag.contains(StatVfsMountFlags::RDONLY);
+        self.overlays.iter().filter(is_read_only).map(|overlay| overlay.point.clone()).collect()
+    }
+
+    /// A file system of the host that has no room for what the sandbox has written to it.
+    pub fn full_and_written(&self) -> Option<&Path> {
+        let is_full = |host: &StatVfs| {
+            let has_no_room =
+                (host.f_blocks > 0 && host.f_bavail == 0) || (host.f_files > 0 && host.f_favail == 0);
+            has_no_room && !host.f_flag.contains(StatVfsMountFlags::RDONLY)
+        };
+        let found =
+            self.overlays.iter().find(|overlay| is_full(&overlay.of_host) && has_content(&overlay.upper));
+        found.map(|overlay| overlay.point.as_path())
     }
 
     /// In the scratch file system, outside the sandbox.
@@ -109,7 +133,7 @@ impl Root {
         fs::create_dir(&path).map(|()| path)
     }
 
-    fn add(&self, point: &Path) -> io::Result<()> {
+    fn add(&mut self, point: &Path) -> io::Result<()> {
         let (about, target) = (fs::symlink_metadata(point)?, self.inside(point));
         // Another mount may hide this one, and may have a link in its path.
         if target.canonicalize()? != target {
@@ -124,19 +148,25 @@ impl Root {
         }
     }
 
-    fn overlay(&self, point: &Path) -> io::Result<()> {
+    fn overlay(&mut self, point: &Path) -> io::Result<()> {
         // The options of a mount can't have every path.
         let lower = File::open(point)?;
         let (upper, work) = (self.create_directory()?, self.create_directory()?);
-        copy_access(&lower.metadata()?, &upper)?;
-        let (upper, work) = (upper.display(), work.display());
-        let options = format!("lowerdir=/proc/self/fd/{},upperdir={upper},workdir={work}", lower.as_raw_fd());
-        let flags = libc::MS_NODEV | restrictions_of(&lower)?;
+        copy_access(point, &upper)?;
+        let (lower_fd, of_host) = (lower.as_raw_fd(), rustix::fs::fstatvfs(&lower)?);
+        let options = format!(
+            "lowerdir=/proc/self/fd/{lower_fd},upperdir={},workdir={}",
+            upper.display(),
+            work.display()
+        );
+        let flags = sandbox::restrictions(&of_host);
         // Without redirects, a directory of the host can't be renamed.
         let mount = |options: &str| {
             mounts::attach(Path::new("holdfast"), &self.inside(point), "overlay", flags, options)
         };
-        mount(&format!("{options},redirect_dir=on")).or_else(|_| mount(&options))
+        mount(&format!("{options},redirect_dir=on")).or_else(|_| mount(&options))?;
+        self.overlays.push(Overlay { point: point.to_owned(), upper, of_host });
+        Ok(())
     }
 
     /// It is no overlay, so that an engine can keep its layers there.
@@ -149,8 +179,8 @@ impl Root {
         fs::copy(OWN_PROGRAM, self.inside(&sandbox::program())).map(drop)
     }
 
-    /// It is empty, but for the files of secrets that the workloads name.
-    fn provide_run(&self, plan: &Plan) -> io::Result<()> {
+    /// It is empty, but for the files of secrets that the workloads name, and for what their containers mount.
+    fn provide_run(&mut self, plan: &Plan) -> io::Result<()> {
         let run = self.inside(Path::new("/run"));
         if run.is_symlink() {
             return Err(io::ErrorKind::NotADirectory.into());
@@ -167,26 +197,54 @@ impl Root {
             target.parent().map_or(Ok(()), fs::create_dir_all)?;
             copy_file(&file, &target)?;
         }
+        let mounted = plan
+            .mounted_paths()
+            .into_iter()
+            .filter(|path| path.starts_with("/run") || path.starts_with("/var/run"));
+        let mounted: BTreeSet<PathBuf> = mounted.filter_map(|path| path.canonicalize().ok()).collect();
+        for path in
+            mounted.iter().filter(|path| path.parent().is_some_and(|parent| parent.starts_with("/run")))
+        {
+            let target = self.inside(path);
+            // An outer directory may have provided it.
+            if target.symlink_metadata().is_ok() {
+                continue;
+            }
+            if path.is_dir() {
+                fs::create_dir_all(&target).and_then(|()| self.overlay(path))?;
+            } else if path.is_file() {
+                target.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| copy_file(path, &target))?;
+            }
+        }
         Ok(())
     }
 }
 
-/// The service must fail where it would on the host.
-fn restrictions_of(directory: &File) -> io::Result<libc::c_ulong> {
-    use rustix::fs::StatVfsMountFlags as Flags;
-    let flags = rustix::fs::fstatvfs(directory)?.f_flag;
-    let all = [(Flags::NOEXEC, libc::MS_NOEXEC), (Flags::NOSUID, libc::MS_NOSUID)];
-    Ok(all.into_iter().filter(|(flag, _)| flags.contains(*flag)).map(|(_, option)| option).sum())
+/// Whether a file that isn't empty is in the directory, or below it.
+fn has_content(directory: &Path) -> bool {
+    fs::read_dir(directory).into_iter().flatten().flatten().any(|entry| {
+        entry.metadata().is_ok_and(|about| {
+            if about.is_dir() { has_content(&entry.path()) } else { about.is_file() && about.len() > 0 }
+        })
+    })
 }
 
 fn copy_file(source: &Path, target: &Path) -> io::Result<()> {
     fs::write(target, fs::read(source)?)?;
-    copy_access(&fs::metadata(source)?, target)
+    copy_access(source, target)
 }
 
-fn copy_access(of: &fs::Metadata, to: &Path) -> io::Result<()> {
-    chown(to, Some(of.uid()), Some(of.gid()))?;
-    fs::set_permissions(to, of.permissions())
+fn copy_access(from: &Path, to: &Path) -> io::Result<()> {
+    let about = fs::metadata(from)?;
+    chown(to, Some(about.uid()), Some(about.gid()))?;
+    fs::set_permissions(to, about.permissions())?;
+    let mut list = vec![0; ACCESS_LIST_BYTES];
+    for name in ACCESS_LISTS {
+        if let Ok(length) = getxattr(from, name, &mut list[..]) {
+            setxattr(to, name, &list[..length], XattrFlags::empty())?;
+        }
+    }
+    Ok(())
 }
 
 /// Divides the mounts below `/`. Those of the kernel and of container engines are in neither list.

@@ -22,8 +22,10 @@ use contacts::Contacts;
 use holdfast_common::{mounts, private::secret_directory};
 use std::{
     fs, io,
+    os::unix::{fs::PermissionsExt as _, net::UnixDatagram},
     path::Path,
     process::{Command, ExitCode, Stdio},
+    thread,
     time::Duration,
 };
 use tokio::time::{Instant, sleep};
@@ -57,6 +59,8 @@ async fn rehearse(scene: &Scene) -> Result<Findings, Outcome> {
     create_run_directories();
     if plan.has_units() {
         until_started("start systemd", async || holdfast_systemd::available(None).await).await?;
+    } else {
+        accept_log_messages().to("create /dev/log")?;
     }
     for directory in &scene.directories {
         mount_data(plan, directory).map_err(|why| Outcome::failure(&directory.workload, why))?;
@@ -69,8 +73,15 @@ async fn rehearse(scene: &Scene) -> Result<Findings, Outcome> {
         Some(supplies) => Some(engine::start(supplies).await?),
         None => None,
     };
+    scene
+        .host
+        .read_only
+        .iter()
+        .try_for_each(|point| make_read_only(point))
+        .to("make a file system read-only")?;
     // Only what the workloads try is of interest.
     contacts.clear();
+    let unrouted_before = network::unrouted_by_ipv6();
 
     let stage = Stage::new(scene, engine.clone())?;
     let mut findings = Findings::default();
@@ -98,6 +109,10 @@ async fn rehearse(scene: &Scene) -> Result<Findings, Outcome> {
         own_names.extend(holdfast_docker::sandbox::container_names(&engine.socket).await.unwrap_or_default());
     }
     findings.contacts.extend(contacts.without(&own_names));
+    findings.contacts.extend(scene.host.missed.iter().cloned());
+    if network::unrouted_by_ipv6() > unrouted_before {
+        findings.contacts.insert("IPv6".to_owned());
+    }
     findings.contacts = findings.contacts.into_iter().take(CONTACTS_MAX).collect();
     Ok(findings)
 }
@@ -105,6 +120,26 @@ async fn rehearse(scene: &Scene) -> Result<Findings, Outcome> {
 fn provide_secrets(plan: &Plan) -> io::Result<()> {
     let directory = secret_directory::create(&plan.data_dir)?;
     plan.secrets.contents().try_for_each(|(name, content)| fs::write(directory.join(name), content))
+}
+
+/// With units, the journal does this.
+fn accept_log_messages() -> io::Result<()> {
+    let socket = UnixDatagram::bind("/dev/log")?;
+    thread::spawn(move || while socket.recv(&mut [0]).is_ok() {});
+    fs::set_permissions("/dev/log", fs::Permissions::from_mode(0o666))
+}
+
+/// This comes after the sandbox's own changes. Another mount may have covered the file system.
+fn make_read_only(point: &Path) -> io::Result<()> {
+    if !mounts::table()
+        .iter()
+        .rfind(|mount| point.starts_with(&mount.point))
+        .is_some_and(|mount| mount.point == point && mount.kind == "overlay")
+    {
+        return Ok(());
+    }
+    let flags = sandbox::restrictions(&rustix::fs::statvfs(point)?);
+    mounts::change(point, libc::MS_REMOUNT | libc::MS_BIND | libc::MS_RDONLY | flags)
 }
 
 /// Packages expect that a boot has done this.

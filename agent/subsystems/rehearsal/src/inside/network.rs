@@ -15,31 +15,50 @@ use std::{
     os::fd::{AsRawFd as _, OwnedFd},
 };
 
-const INTERFACE: &str = "eth0";
+const USUAL_INTERFACE: &str = "eth0";
 const LOOPBACK_INDEX: u32 = 1;
 /// Reserved for examples (RFC 5737). Questions for it reach the tunnel, also from containers.
 const NAME_SERVER: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 53);
 /// `IFA_F_NODAD`.
 const NO_DUPLICATE_CHECK: u8 = 0x02;
 
-/// Returns the other end of the tunnel.
-pub fn set_up(plan: &Plan, of_host: &[IpAddr]) -> Result<File, NotTried> {
-    let tunnel = open_tunnel().to("create a TUN device")?;
+/// Returns the other end of the tunnel that has the default route. Each interface of the host gets a tunnel with its name.
+pub fn set_up(plan: &Plan, of_host: &[(String, IpAddr)]) -> Result<File, NotTried> {
     let netlink = net::socket_with(AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, None);
     let netlink = netlink.to("open a netlink socket")?;
-    let index = net::netdevice::name_to_index(&netlink, INTERFACE).to("find the TUN device")?;
+    let index_of = |name: &str| net::netdevice::name_to_index(&netlink, name);
+    // An address may have a label, such as eth0:1.
+    let of_host = of_host.iter().map(|(label, ip)| (label.split(':').next().unwrap_or(label), *ip));
+    let of_host = Vec::from_iter(of_host);
+    let first = of_host.iter().find(|(name, _)| index_of(name).is_err());
+    let (main, own_ip) = first.copied().unwrap_or((USUAL_INTERFACE, Ipv4Addr::LOCALHOST.into()));
+    let tunnel = open_tunnel(main).to("create a TUN device")?;
+    let of_workloads = plan.specs().flat_map(|spec| &spec.addresses).map(|address| (main, address.ip));
+    let index = index_of(main).to("find the TUN device")?;
     [LOOPBACK_INDEX, index]
         .into_iter()
         .try_for_each(|index| raise(&netlink, index))
         .to("enable an interface")?;
-    let of_workloads = plan.specs().flat_map(|spec| &spec.addresses).map(|address| address.ip);
-    for ip in of_host.iter().copied().chain(of_workloads) {
-        add_address(&netlink, index, ip).to(format_args!("set the address {ip}"))?;
+    for (name, ip) in of_host.into_iter().chain(of_workloads) {
+        if index_of(name).is_err() {
+            // It lasts as long as this process.
+            std::mem::forget(open_tunnel(name).to("create a TUN device")?);
+        }
+        let add = |index| raise(&netlink, index).and_then(|()| add_address(&netlink, index, ip));
+        index_of(name).and_then(add).to(format_args!("set the address {ip}"))?;
     }
     add_default_route(&netlink, index).to("set a route")?;
-    write_names(plan, of_host.first().copied().unwrap_or(Ipv4Addr::LOCALHOST.into()))
-        .to("write /etc/hosts")?;
+    write_names(plan, own_ip).to("write /etc/hosts")?;
     Ok(tunnel)
+}
+
+/// How often a process has found no route to an IPv6 address. The sandbox has none.
+pub fn unrouted_by_ipv6() -> u64 {
+    let counters = fs::read_to_string("/proc/net/snmp6").unwrap_or_default();
+    counters
+        .lines()
+        .find_map(|line| line.strip_prefix("Ip6OutNoRoutes")?.trim().parse().ok())
+        .unwrap_or_default()
 }
 
 /// A question for one of these names isn't meant for another host.
@@ -51,16 +70,12 @@ fn hostname() -> String {
     rustix::system::uname().nodename().to_string_lossy().to_ascii_lowercase()
 }
 
-fn open_tunnel() -> io::Result<File> {
+fn open_tunnel(name: &str) -> io::Result<File> {
     let tunnel = File::options().read(true).write(true).open("/dev/net/tun")?;
     // SAFETY: zeros are a valid request, and it lives through the call.
     unsafe {
         let mut wanted: libc::ifreq = std::mem::zeroed();
-        wanted
-            .ifr_name
-            .iter_mut()
-            .zip(INTERFACE.bytes())
-            .for_each(|(place, byte)| *place = byte as libc::c_char);
+        wanted.ifr_name.iter_mut().zip(name.bytes()).for_each(|(place, byte)| *place = byte as libc::c_char);
         wanted.ifr_ifru.ifru_flags = (libc::IFF_TUN | libc::IFF_NO_PI) as libc::c_short;
         checked(libc::ioctl(tunnel.as_raw_fd(), libc::TUNSETIFF, &raw mut wanted))?;
     }

@@ -23,24 +23,35 @@ struct Progress {
 }
 
 /// A workload that waited in vain for its `after` has no result.
-pub async fn run_all(stage: &Stage<'_>, members: &[Member]) -> Vec<(String, Result<Times, Failure>)> {
+pub async fn run_all<'s>(
+    stage: &'s Stage<'s>,
+    members: &'s [Member],
+) -> Vec<(String, Result<Times, Failure>)> {
     let (began, progress) = (Instant::now(), watch::Sender::new(Progress::default()));
-    let started = join_all(members.iter().map(|member| start(stage, members, member, &progress))).await;
-    let started = members.iter().zip(started).filter_map(|(member, result)| Some((member, result?)));
-    let started: Vec<_> = started.collect();
-    let has_failure = started.iter().any(|(_, result)| result.is_err());
-    let time = if has_failure { Duration::ZERO } else { STAYS_HEALTHY_FOR };
-    let finish = async |(member, result): (&Member, Result<Instance<'_>, Failure>)| {
+    let begin = async |member: &'s Member| {
+        let mut may_restart = member.spec.recovery.restart_attempts > 0;
+        let result = start(stage, members, member, &progress, &mut may_restart).await?;
+        Some((member, result, may_restart))
+    };
+    let started = join_all(members.iter().map(begin)).await;
+    let finish = async |(member, result, may_restart): (&'s Member, Result<Instance<'s>, Failure>, bool)| {
         let stay_healthy = async {
             let mut instance = result?;
-            instance.stay_healthy(time).await?;
+            match instance.stay_healthy(STAYS_HEALTHY_FOR).await {
+                // A workload without checks is healthy before it has really started.
+                Err(failure) if failure.has_exited && may_restart => {
+                    instance = stage.start(member).await?;
+                    instance.stay_healthy(STAYS_HEALTHY_FOR).await?;
+                }
+                other => other?,
+            }
             let ms_since =
                 |at: Instant| u64::try_from((instance.healthy_at - at).as_millis()).unwrap_or_default();
             Ok(Times { own_ms: ms_since(instance.began), since_first_start_ms: ms_since(began) })
         };
         (member.spec.name.clone(), stay_healthy.await)
     };
-    join_all(started.into_iter().map(finish)).await
+    join_all(started.into_iter().flatten().map(finish)).await
 }
 
 async fn start<'s>(
@@ -48,12 +59,12 @@ async fn start<'s>(
     members: &[Member],
     member: &'s Member,
     progress: &watch::Sender<Progress>,
+    may_restart: &mut bool,
 ) -> Option<Result<Instance<'s>, Failure>> {
     let name = &member.spec.name;
     let is_member = |name: &&String| members.iter().any(|other| other.spec.name == **name);
     let may_start =
         || member.spec.after.iter().filter(is_member).all(|one| progress.borrow().healthy.contains(one));
-    let mut may_restart = member.spec.recovery.restart_attempts > 0;
     let mut result = None;
     loop {
         let healthy_before = progress.borrow().healthy.len();
@@ -66,7 +77,7 @@ async fn start<'s>(
                     });
                     return Some(Ok(instance));
                 }
-                Err(failure) if failure.has_exited && std::mem::take(&mut may_restart) => continue,
+                Err(failure) if failure.has_exited && std::mem::take(may_restart) => continue,
                 Err(failure) => result = Some(Err(failure)),
             }
         }

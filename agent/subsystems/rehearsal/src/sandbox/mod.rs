@@ -15,6 +15,7 @@ use crate::{
 use holdfast_common::mounts;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
+    fs::{StatVfs, StatVfsMountFlags},
     process::{Pid, Signal, WaitOptions},
     thread::CapabilitySet,
 };
@@ -43,7 +44,7 @@ const NICENESS: i32 = 10;
 const NAMESPACES: libc::c_int =
     libc::CLONE_NEWNS | libc::CLONE_NEWNET | libc::CLONE_NEWIPC | libc::CLONE_NEWUTS | libc::CLONE_NEWCGROUP;
 /// Each of these acts on the whole host.
-const HOST_CAPABILITIES: [CapabilitySet; 11] = [
+pub const HOST_CAPABILITIES: [CapabilitySet; 11] = [
     CapabilitySet::SYS_MODULE,
     CapabilitySet::SYS_RAWIO,
     CapabilitySet::SYS_TIME,
@@ -68,6 +69,14 @@ pub struct Entrance {
 /// This build, in the sandbox. The host's package may be newer than its agent.
 pub fn program() -> PathBuf {
     Path::new(OWN_DIRECTORY).join("holdfast")
+}
+
+/// The flags for the overlay of such a file system. The service must fail where it would on the host.
+pub fn restrictions(of: &StatVfs) -> libc::c_ulong {
+    let all = [(StatVfsMountFlags::NOEXEC, libc::MS_NOEXEC), (StatVfsMountFlags::NOSUID, libc::MS_NOSUID)];
+    all.into_iter()
+        .filter(|(flag, _)| of.f_flag.contains(*flag))
+        .fold(libc::MS_NODEV, |flags, (_, option)| flags | option)
 }
 
 pub fn main() -> ExitCode {

@@ -1,6 +1,7 @@
 //! Boots the host's systemd in the sandbox, with only its bus and its journal. A unit then gets what it requires, and
 //! nothing else that the host starts at a boot.
 
+use holdfast_guard::sandbox::{OF_HOST, OF_SANDBOX};
 use std::{
     fs, io,
     os::unix::{fs::symlink, process::CommandExt as _},
@@ -10,8 +11,8 @@ use std::{
 
 const PROGRAMS: [&str; 2] = ["/usr/lib/systemd/systemd", "/lib/systemd/systemd"];
 const TARGET: &str = "holdfast-rehearsal.target";
-const TARGET_TEXT: &str =
-    "[Unit]\nDefaultDependencies=no\nWants=dbus.socket dbus.service systemd-journald.service\n";
+const TARGET_TEXT: &str = "[Unit]\nDefaultDependencies=no\nWants=dbus.socket dbus.service systemd-journald.service \
+    systemd-journald-dev-log.socket\n";
 const UNIT_DIRECTORIES: [&str; 4] = [
     "/etc/systemd/system",
     "/usr/local/lib/systemd/system",
@@ -66,8 +67,15 @@ pub fn prepare() -> io::Result<()> {
     }
     // Otherwise journalctl would read the host's journal, too.
     super::empty(Path::new("/var/log/journal"))?;
-    fs::create_dir_all("/run/systemd/system")?;
+    fs::create_dir_all("/run/systemd/system/service.d")?;
+    fs::write("/run/systemd/system/service.d/zz-holdfast-rehearsal.conf", settings_of_all_services())?;
     fs::write(Path::new("/run/systemd/system").join(TARGET), TARGET_TEXT)
+}
+
+/// Options such as `ProtectProc=` give a service a new mount of /proc, in which the host's settings would be writable.
+fn settings_of_all_services() -> String {
+    let of_host = OF_HOST.map(|path| format!("-{}", path.to_string_lossy())).join(" ");
+    format!("[Service]\nReadOnlyPaths={of_host}\nReadWritePaths=-{}\n", OF_SANDBOX.to_string_lossy())
 }
 
 /// Returns only with an error.

@@ -6,6 +6,7 @@ mod directories;
 mod first_start;
 mod groups;
 mod level_4;
+mod rehearsals;
 mod replacement;
 mod size;
 mod story;

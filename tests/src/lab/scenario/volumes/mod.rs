@@ -4,6 +4,7 @@ pub mod backups;
 pub mod faults;
 pub mod life;
 pub mod operator;
+pub mod rehearsals;
 pub mod speed;
 
 use super::{SETTLES, check_at_most_once};

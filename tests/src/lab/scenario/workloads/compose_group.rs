@@ -59,6 +59,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
         let mut server = Server { lab, engines, written: 0 };
         report.add(server.adopted()?);
         report.add(server.stray_service()?);
+        report.add(server.rehearsed()?);
         for _ in 0..count {
             report.add(server.cut_off()?);
         }
@@ -117,6 +118,16 @@ impl Server<'_> {
         })?;
         engine.docker(&["rm", "--force", "stray"])?;
         let mut run = Run::new("a stray service is created");
+        self.check_files(&mut run, 0)?;
+        Ok(run)
+    }
+
+    fn rehearsed(&mut self) -> Result<Run, LabError> {
+        let host = self.await_protection(0)?;
+        let standby = &self.lab.hosts[(host + 1) % HOSTS].name;
+        let said = self.lab.cli(host, &["workload", "rehearse", "proxy", "--on", standby])?;
+        let mut run = Run::new("both are rehearsed on a standby");
+        run.check(said.code == Some(0), || said.stdout.clone() + &said.stderr);
         self.check_files(&mut run, 0)?;
         Ok(run)
     }
