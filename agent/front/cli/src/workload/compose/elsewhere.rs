@@ -61,7 +61,8 @@ fn check_links(translation: &mut Translation, earlier: Option<&Project>) {
     let mounted = replicated.iter().copied().chain(project.host_paths.iter().map(String::as_str));
     let mut pairs = mounted.flat_map(|inner| replicated.iter().map(move |outer| (inner, *outer)));
     let is_alias = |(inner, outer): &(&str, &str)| {
-        !(is_known(inner) && is_known(outer))
+        let is_new = !is_known(inner) || !is_known(outer);
+        is_new
             && !Path::new(inner).starts_with(outer)
             && mounts::resolve(Path::new(inner)).starts_with(mounts::resolve(Path::new(outer)))
     };

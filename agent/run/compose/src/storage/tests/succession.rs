@@ -38,6 +38,16 @@ fn is_refused(host: &Host, plan: &Plan) -> bool {
 }
 
 #[test]
+fn a_second_replica_does_not_drop_a_volume_of_the_image() {
+    let host = Host::new();
+    append(&host, &database(&host, "web", &[]), "1");
+    let mut scaled = database(&host, "web", &[]).version;
+    scaled.project.services.get_mut("web").unwrap().replicas = 2;
+    let scaled = plan(scaled, &site(&host.path("data")));
+    assert!(is_refused(&host, &scaled) && !is_refused(&host, &chosen(scaled, Choice::Host)));
+}
+
+#[test]
 fn a_deleted_project_finds_its_data_under_another_source_and_service() {
     let host = Host::new();
     host.start(&with_volume(&host, "older")).unwrap();
