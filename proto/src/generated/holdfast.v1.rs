@@ -339,6 +339,9 @@ pub struct Backup {
     /// The node that wrote it.
     #[prost(string, tag = "7")]
     pub node: ::prost::alloc::string::String,
+    /// Only in `ListBackups`. A check or a restore gives a snapshot another id, and requests accept the former ones, too.
+    #[prost(string, repeated, tag = "8")]
+    pub former_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Times and numbers that are 0 get their default values, except `start_period_ms`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -50,8 +50,8 @@ pub struct Snapshot {
     #[serde(skip)]
     pub(crate) content: Box<Content>,
     /// The ids before the tags were changed.
-    #[serde(skip)]
-    former_ids: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_ids: Vec<String>,
     #[serde(skip)]
     index: Option<u32>,
     /// The index and the generation of data that a move left behind.

@@ -307,8 +307,16 @@ pub async fn state(exe: &Path, settings: &Settings) -> Result<DataState, Text> {
 /// # Errors
 /// A sentence: why they can't be read.
 pub async fn list(exe: &Path, settings: &Settings, variables: &[String]) -> Result<Vec<Snapshot>, Text> {
-    let all: Vec<holdfast_backup::Snapshot> = run(exe, "list", settings, variables).await?;
-    Ok(all.into_iter().map(of_ledger).collect())
+    Ok(list_in_detail(exe, settings, variables).await?.into_iter().map(of_ledger).collect())
+}
+
+/// As `list`, with what the ledger doesn't record.
+pub async fn list_in_detail(
+    exe: &Path,
+    settings: &Settings,
+    variables: &[String],
+) -> Result<Vec<holdfast_backup::Snapshot>, Text> {
+    run(exe, "list", settings, variables).await
 }
 
 /// A sentence: the store, as this node sees it, doesn't have the newest snapshot.

@@ -111,5 +111,6 @@ pub fn backup(workload: &str, index: u32, snapshot: &Snapshot) -> v1::Backup {
         verified: snapshot.verified,
         index,
         node: snapshot.node.clone(),
+        former_ids: Vec::new(),
     }
 }

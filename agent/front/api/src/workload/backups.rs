@@ -12,10 +12,10 @@ use crate::{
 use cluster_core::{
     database::Database,
     ids::Generation,
-    ledger::{Ledger, LeftData, Snapshot},
+    ledger::{Ledger, LeftData},
     text::Text,
 };
-use holdfast_backup::Settings;
+use holdfast_backup::{Settings, Snapshot};
 use holdfast_proto::v1::{self, workload_service_client::WorkloadServiceClient};
 use holdfast_workload::{
     backups,
@@ -74,18 +74,22 @@ pub async fn list(
     let all = read
         .map_err(|_| unreadable("the store takes too long to answer"))?
         .map_err(|why| unreadable(&why))?;
-    Ok(v1::ListBackupsResponse { backups: all.iter().map(|found| backup(&name, index, found)).collect() })
+    let shown = |found: Snapshot| v1::Backup {
+        former_ids: found.former_ids.clone(),
+        ..backup(&name, index, &backups::of_ledger(found))
+    };
+    Ok(v1::ListBackupsResponse { backups: all.into_iter().map(shown).collect() })
 }
 
 /// The snapshots in the workload's store. If it has none, those in the store that has the newest one.
 async fn read_store(exe: &Path, settings: Settings, variables: &[String]) -> Result<Vec<Snapshot>, Text> {
-    let all = backups::list(exe, &settings, variables).await?;
+    let all = backups::list_in_detail(exe, &settings, variables).await?;
     let newest = settings.known.as_ref().and_then(|known| known.newest.clone());
     match newest.filter(|newest| all.is_empty() && !newest.store.is_empty()) {
         None => Ok(all),
         Some(newest) if newest.store == settings.repository => Err(backups::lacks(&settings, &newest).into()),
         Some(newest) => {
-            backups::list(exe, &Settings { repository: newest.store, ..settings }, variables).await
+            backups::list_in_detail(exe, &Settings { repository: newest.store, ..settings }, variables).await
         }
     }
 }
@@ -123,9 +127,8 @@ pub async fn find(api: &Api, call: &Call, name: &str, index: u32, id: &str) -> R
     }
     let request = v1::ListBackupsRequest { name: name.to_owned(), index };
     let listed = list(api, call.clone(), request).await?;
-    let is_it =
-        |backup: &v1::Backup| !id.is_empty() && (backup.id.starts_with(id) || id.starts_with(&backup.id));
-    if listed.backups.iter().any(is_it) {
+    let mut known = listed.backups.iter().flat_map(|backup| backup.former_ids.iter().chain([&backup.id]));
+    if !id.is_empty() && known.any(|known| known.starts_with(id) || id.starts_with(known)) {
         return Ok(id.to_owned());
     }
     let text = format!("{name} has no snapshot {id}: `holdfast backup list {name}` shows what there is");

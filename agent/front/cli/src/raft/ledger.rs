@@ -336,6 +336,7 @@ fn backup(found: &Snapshot) -> Backup {
         verified: found.verified,
         index: 0,
         node: found.node.clone(),
+        former_ids: Vec::new(),
     }
 }
 

@@ -193,6 +193,11 @@ fn restore_snapshot(desk: &mut Desk<'_>) -> Result<(), LabError> {
         desk.lose(host)?;
     }
     desk.run(&restore)?;
+    // A restore gives the snapshot another id.
+    if sometimes() {
+        order(desk, "pause", "paused")?;
+        desk.run(&restore)?;
+    }
     order(desk, "pause", "paused")?;
     order(desk, "write", "writing")?;
     apply(desk, true)
