@@ -48,9 +48,16 @@ impl Storage {
         let present = present.map(|content| checksum(&content));
         let known = self.record.files.get(path).filter(|_| !self.record.copying.contains(path));
         let access = version.project.files[path].access();
-        // The file of a new workload's version is that of its host, against which the operator has decided.
+        // The file of a new workload's version is that of its host, which may be any checkout.
+        let was_written = known
+            .is_some_and(|known| *known != Written::default() && present.as_ref() != Some(&known.version));
         let keeps_data = self.record.last_use.id != version.project.id
-            && self.valid_choice(&version.project) == Choice::Workload;
+            && match self.valid_choice(&version.project) {
+                Choice::Workload => true,
+                Choice::Newest => was_written && !self.record.last_use.is_unknown(),
+                Choice::Host => false,
+            };
+        let is_no_edit = keeps_data || present.as_ref() == Some(&wanted);
         let mut written =
             Written { version: wanted.clone(), adopted: None, replaced: None, access: Some(access) };
         match known {
@@ -59,7 +66,7 @@ impl Storage {
                 update_access(&target, known.access, access)?;
                 written = Written { access: Some(access), ..known.clone() };
             }
-            Some(known) if present.is_some() && (known.adopted.as_ref() == Some(&wanted) || keeps_data) => {
+            Some(known) if present.is_some() && (known.adopted.as_ref() == Some(&wanted) || is_no_edit) => {
                 update_access(&target, known.access, access)?;
                 // A rollback to the last version is no edit either.
                 written.adopted = Some(known.version.clone());

@@ -1,13 +1,15 @@
 //! Returns a project to Docker Compose on this host: copies its data into Compose's own volumes and directories.
 
-use super::{images, names, original, unused_sources::UnusedSources, volumes, writers::Writers};
+use super::{
+    caveats::Caveat, images, names, original, unused_sources::UnusedSources, volumes, writers::Writers,
+};
 use crate::{
     engine::{connect, find_socket},
     error::Error,
     image,
 };
 use bollard::{Docker, query_parameters::TagImageOptions};
-use cluster_core::{ledger::FoundDirectory, text::catalogue::relations};
+use cluster_core::text::catalogue::relations;
 use holdfast_compose::{
     Error as ProjectError,
     config::Request,
@@ -31,6 +33,13 @@ const COMPOSE_WITHIN: Duration = Duration::from_secs(900);
 /// A mount point can't be renamed, so its new and its former content get directories in it, whose names begin with this.
 const IN_MOUNT_POINT: &str = ".holdfast";
 
+const OVERRIDE_FILES: [&str; 4] = [
+    "compose.override.yaml",
+    "compose.override.yml",
+    "docker-compose.override.yaml",
+    "docker-compose.override.yml",
+];
+
 pub struct GiveBack {
     program: Program,
     project: Project,
@@ -42,8 +51,7 @@ pub struct GiveBack {
     services: BTreeSet<String>,
     /// The files that Compose reads.
     definitions: Vec<PathBuf>,
-    /// The sources of earlier versions whose newest files stay in the workload's data.
-    pub left_behind: Vec<Source>,
+    pub caveats: Vec<Caveat>,
 }
 
 impl GiveBack {
@@ -149,30 +157,22 @@ impl GiveBack {
         let mounted = mounted.map(|source| holdfast_common::mounts::resolve(Path::new(source))).collect();
         let unused = UnusedSources { project: &project, workload, data, mounted, writers: &writers };
         let left_behind = unused.add_to(docker, &mut sources).await?;
-        let mut definitions = [request.files.as_slice(), &request.env_files].concat();
-        definitions.push(request.directory().join(".env"));
+        let services: BTreeSet<String> =
+            created.iter().map(|container| container.service().to_owned()).collect();
+        let mut caveats = Caveat::of_destinations(docker, &project, data, &sources, &writers).await?;
+        caveats.extend(left_behind.into_iter().map(Caveat::LeftBehind));
+        let old = earlier.iter().filter(|old| names::is_set_aside(old) && !services.contains(old.service()));
+        caveats.extend(old.map(|old| Caveat::OldContainer(old.name().to_owned())));
         Ok(Self {
             program,
             project,
             workload: workload.to_owned(),
             data: data.to_owned(),
             sources,
-            services: created.iter().map(|container| container.service().to_owned()).collect(),
-            definitions,
-            left_behind,
+            services,
+            definitions: definitions_of(request),
+            caveats,
         })
-    }
-
-    /// The destinations that have got files since they were copied in.
-    #[must_use]
-    pub fn written_originals(&self) -> Vec<PathBuf> {
-        let was_written = |destination: &&PathBuf| {
-            let mut found = FoundDirectory::default();
-            marks::copied_to(destination).is_some()
-                && marks::survey(destination, &mut found).is_ok()
-                && found.new_files > 0
-        };
-        self.sources.keys().filter(was_written).cloned().collect()
     }
 
     /// One pass of the copies, each beside its destination. Blocks.
@@ -316,19 +316,31 @@ async fn run(mut command: Command, words: &[&str]) -> Result<(), Error> {
     Ok(program::run(command, words[0], b"", COMPOSE_WITHIN).await.map(drop)?)
 }
 
+/// Compose reads an override file and `.env` by itself, so these are listed even if they don't exist.
+fn definitions_of(request: &Request) -> Vec<PathBuf> {
+    let entries = fs::read_dir(request.directory()).into_iter().flatten().flatten();
+    let found = entries
+        .filter(|entry| marks::is_definition(&entry.file_name().to_string_lossy()))
+        .map(|entry| entry.path());
+    let implied = OVERRIDE_FILES.iter().chain(&[".env"]).map(|name| request.directory().join(name));
+    request.files.iter().chain(&request.env_files).cloned().chain(found).chain(implied).collect()
+}
+
 /// A project that mounts its own directory has its Compose files in the data, as they were at the adoption.
 fn keep_definitions(definitions: &[PathBuf], destination: &Path) -> Result<(), ProjectError> {
     let staging = staging(destination);
-    for file in definitions.iter().filter(|file| file.is_file() && *file != destination) {
+    for file in definitions.iter().filter(|file| *file != destination) {
         let Ok(copy) = file.strip_prefix(destination).map(|rest| staging.join(rest)) else { continue };
         let directory = copy.parent().unwrap_or(&staging);
         // A service may have replaced a directory by a link.
         let is_inside =
             directory.ancestors().take_while(|above| *above != staging).all(|above| !above.is_symlink());
-        if is_inside {
+        if is_inside && file.is_file() {
             fs::create_dir_all(directory).at("create", directory)?;
             mirror(file, &copy, &|| false)?;
             sync(&copy)?;
+        } else if is_inside && copy.is_file() && OVERRIDE_FILES.iter().any(|name| copy.ends_with(name)) {
+            keep_aside(&copy)?;
         }
     }
     Ok(())
@@ -465,12 +477,17 @@ mod tests {
     fn the_present_compose_file_replaces_that_of_the_adoption() {
         let place = tempfile::tempdir().unwrap();
         let project = place.path().join("bot");
+        let names = ["compose.yaml", "compose.override.yaml", "notes"];
         for (directory, text) in [(&project, "present"), (&staging(&project), "of the adoption")] {
             fs::create_dir(directory).unwrap();
-            ["compose.yaml", "notes"].iter().for_each(|name| fs::write(directory.join(name), text).unwrap());
+            names.iter().for_each(|name| fs::write(directory.join(name), text).unwrap());
         }
-        keep_definitions(&[project.join("compose.yaml"), project.join(".env")], &project).unwrap();
+        let deleted = staging(&project).join("compose.override.yml");
+        fs::write(&deleted, "of the adoption").unwrap();
+        let request = Request { files: vec![project.join("compose.yaml")], ..Request::default() };
+        keep_definitions(&definitions_of(&request), &project).unwrap();
         let read = |name| fs::read_to_string(staging(&project).join(name)).unwrap();
-        assert_eq!([read("compose.yaml"), read("notes")], ["present", "of the adoption"]);
+        assert_eq!(names.map(read), ["present", "present", "of the adoption"]);
+        assert!(!deleted.exists());
     }
 }

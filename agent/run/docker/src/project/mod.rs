@@ -4,6 +4,7 @@
 //! Compose only creates the containers. This process starts them, in the instance's control group, so that the guard can
 //! pause and kill them like a single container.
 
+mod caveats;
 mod containers;
 mod edited;
 mod examine;

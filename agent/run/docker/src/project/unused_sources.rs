@@ -39,11 +39,12 @@ impl UnusedSources<'_> {
             let is_from_host = self.project.mounts_from_host(source)
                 || (self.project.files.contains_key(path)
                     && !self.project.data_paths().contains(path.as_str()));
-            if is_from_host || is_empty(&live)? || sources.values().any(|given| overlap(given, &live)) {
+            if is_from_host || is_empty(&live)? || sources.values().any(|given| live.starts_with(given)) {
                 continue;
             }
             let destination = directory_of(docker, source).await?.filter(|destination| {
-                sources.keys().all(|taken| !overlap(taken, destination)) && self.may_replace(destination)
+                sources.iter().all(|(taken, given)| !overlap(taken, destination) && !overlap(given, &live))
+                    && self.may_replace(destination)
             });
             match destination {
                 Some(destination) => drop(sources.insert(destination, live)),
@@ -64,7 +65,7 @@ impl UnusedSources<'_> {
     }
 }
 
-async fn directory_of(docker: &Docker, source: &Source) -> Result<Option<PathBuf>, Error> {
+pub async fn directory_of(docker: &Docker, source: &Source) -> Result<Option<PathBuf>, Error> {
     let directory = match source {
         Source::Path(path) => Some(path.into()),
         Source::Volume(name) => match docker.inspect_volume(name).await {

@@ -2,10 +2,18 @@
 
 use crate::{container::WORKLOAD_LABEL, discard, error::Error};
 use bollard::{Docker, models::ContainerSummaryStateEnum};
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
-/// The sources of the writable mounts, each with the name of its container.
-pub struct Writers(Vec<(PathBuf, String)>);
+pub struct Writers(Vec<Mounted>);
+
+struct Mounted {
+    source: PathBuf,
+    container: String,
+    is_writable: bool,
+}
 
 impl Writers {
     /// Leaves out the containers that Holdfast stops itself: those of the workload, and those with these ids.
@@ -22,16 +30,31 @@ impl Writers {
             }
             let name =
                 container.names.iter().flatten().next().map_or("", |name| name.trim_start_matches('/'));
-            let writable = container.mounts.iter().flatten().filter(|mount| mount.rw != Some(false));
-            let sources = writable.filter_map(|mount| Path::new(mount.source.as_ref()?).canonicalize().ok());
-            found.extend(sources.map(|source| (source, name.to_owned())));
+            found.extend(container.mounts.iter().flatten().filter_map(|mount| {
+                let source = Path::new(mount.source.as_ref()?).canonicalize().ok()?;
+                Some(Mounted { source, container: name.to_owned(), is_writable: mount.rw != Some(false) })
+            }));
         }
         Ok(Self(found))
     }
 
     /// A container that mounts a directory above it, such as `/`, is usually a tool, and doesn't count.
     pub fn of(&self, path: &Path) -> Option<String> {
-        let path = path.canonicalize().ok()?;
-        self.0.iter().find(|(source, _)| source.starts_with(&path)).map(|(_, name)| name.clone())
+        self.within(path).find(|mounted| mounted.is_writable).map(|mounted| mounted.container.clone())
+    }
+
+    /// The containers that have it, or a part of it, as a read-only mount.
+    pub fn readers_of(&self, path: &Path) -> BTreeSet<String> {
+        self.within(path)
+            .filter(|mounted| !mounted.is_writable)
+            .map(|mounted| mounted.container.clone())
+            .collect()
+    }
+
+    fn within(&self, path: &Path) -> impl Iterator<Item = &Mounted> {
+        let path = path.canonicalize().ok();
+        self.0
+            .iter()
+            .filter(move |mounted| path.as_ref().is_some_and(|path| mounted.source.starts_with(path)))
     }
 }

@@ -90,6 +90,8 @@ pub fn age(
         }
         Some(_) => Ok(Age::Older),
         None if runs => Ok(Age::Newer),
+        // Without an image, only a snapshot has data of the workload, and no snapshot knows of the give-back.
+        None if is_successor && target.earlier.is_none() && target.image.is_none() => Ok(Age::Newer),
         None => Ok(Age::Unknown),
     }
 }
@@ -198,6 +200,7 @@ mod tests {
         let given_back =
             ExaminedSource { new_files: 1, given_back_by: Some("shop".into()), ..Default::default() };
         assert_eq!(age_of(&given_back, true, &deleted(Choice::Newest)), Ok(Age::Newer));
+        assert_eq!(age_of(&given_back, false, &shop(Choice::Newest)), Ok(Age::Newer));
     }
 
     #[test]

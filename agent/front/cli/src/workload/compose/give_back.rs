@@ -75,23 +75,11 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
     if !stopped.stopped || !stop::has_ended(&stopped) || !is_here {
         return Err(resume(&"it has moved, or hasn't stopped"));
     }
-    let written = give_back.written_originals();
     for kept in give_back.finish(&node).map_err(|error| resume(&error))? {
         eprintln!("holdfast: the earlier files are kept in {}", clean(&kept.to_string_lossy()));
     }
-    for original in written {
-        eprintln!(
-            "holdfast: warning: {} had files that were written after it was copied in. The workload never had them, so they are \
-             only among the kept files",
-            clean(&original.to_string_lossy())
-        );
-    }
-    for source in &give_back.left_behind {
-        eprintln!(
-            "holdfast: warning: {} isn't given back, because no service of {shown} mounts it. Its newest files stay in the \
-             workload's data; to get them, apply the project with that mount",
-            clean(&source.to_string())
-        );
+    for caveat in &give_back.caveats {
+        eprintln!("holdfast: warning: {}", clean(&caveat.to_string()));
     }
     give_back.start().await.map_err(|error| {
         CliError::Failed(format!(

@@ -40,6 +40,29 @@ fn a_file_is_that_of_the_host_after_a_give_back() {
 }
 
 #[test]
+fn a_version_with_the_live_content_is_no_edit_and_neither_is_its_rollback() {
+    let host = Host::new();
+    let first = with_notes(&host, "packaged", "first");
+    host.start(&first).unwrap();
+    host.write("data/project/notes", "of the service");
+    host.start(&with_notes(&host, "of the service", "first")).unwrap();
+    host.write("data/project/notes", "later");
+    host.start(&first).unwrap();
+    assert_eq!(host.read("data/project/notes"), "later");
+}
+
+#[test]
+fn after_a_deletion_another_checkout_replaces_only_a_file_that_no_service_has_written() {
+    for (live, expected) in [("of the service", "of the service"), ("packaged", "other")] {
+        let host = Host::new();
+        host.start(&with_notes(&host, "packaged", "first")).unwrap();
+        host.write("data/project/notes", live);
+        host.start(&with_notes(&host, "other", "second")).unwrap();
+        assert_eq!(host.read("data/project/notes"), expected);
+    }
+}
+
+#[test]
 fn keep_data_also_keeps_a_file() {
     let host = Host::new();
     host.start(&with_notes(&host, "packaged", "first")).unwrap();
