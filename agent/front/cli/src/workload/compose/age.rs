@@ -90,10 +90,17 @@ pub fn age(
         }
         Some(_) => Ok(Age::Older),
         None if runs => Ok(Age::Newer),
-        // Without an image, only a snapshot has data of the workload, and no snapshot knows of the give-back.
-        None if is_successor && target.earlier.is_none() && target.image.is_none() => Ok(Age::Newer),
+        // The images may be gone by the start, and no snapshot knows of the give-back.
+        None if is_successor && target.earlier.is_none() && !has_newer_image(existing, target) => {
+            Ok(Age::Newer)
+        }
         None => Ok(Age::Unknown),
     }
+}
+
+fn has_newer_image(existing: &ExaminedSource, target: &Target<'_>) -> bool {
+    let written = existing.written_at.map(|at| at.seconds);
+    target.image.as_ref().is_some_and(|image| image.written_at.map(|at| at.seconds) > written)
 }
 
 /// Decides an unknown age by what the data has at the source's place.
