@@ -148,6 +148,8 @@ pub struct Directory {
 pub struct HostFacts {
     /// Each after the name of its interface.
     pub addresses: Vec<(String, IpAddr)>,
+    /// The address and prefix of the engine's default network, which may be set on its command line.
+    pub bridge: Option<String>,
     /// The TCP ports on which the host's own programs listen.
     pub ports: BTreeSet<u16>,
     /// The mount points and sockets of the host that the sandbox lacks.

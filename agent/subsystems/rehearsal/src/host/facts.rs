@@ -8,14 +8,19 @@ use crate::{
 use holdfast_common::{interfaces, mounts, netlink::tcp_sockets};
 use std::{collections::BTreeSet, fs, os::unix::fs::FileTypeExt as _, path::PathBuf};
 
+const ENGINE_BRIDGE: &str = "docker0";
+
 pub fn collect(plan: &Plan, root: &Root) -> HostFacts {
-    let addresses =
-        interfaces::addresses().unwrap_or_default().into_iter().filter(|address| !address.is_for_guests());
+    let all = interfaces::addresses().unwrap_or_default();
+    let bridge = all.iter().find(|address| address.interface == ENGINE_BRIDGE && address.ip.is_ipv4());
+    let bridge = bridge.map(|address| format!("{}/{}", address.ip, address.prefix));
+    let addresses = all.into_iter().filter(|address| !address.is_for_guests());
     let sockets = fs::read("/proc/net/unix").unwrap_or_default();
     let sockets = String::from_utf8_lossy(&sockets);
     let sockets = sockets.lines().filter_map(|line| Some(line[line.find(" /")? + 1..].to_owned()));
     HostFacts {
         addresses: addresses.map(|address| (address.interface, address.ip)).collect(),
+        bridge,
         ports: tcp_sockets::listeners().unwrap_or_default().iter().map(|one| one.address.port()).collect(),
         withheld: root.left_out().map(|point| point.display().to_string()).chain(sockets).collect(),
         missed: missed_by_containers(plan, root),

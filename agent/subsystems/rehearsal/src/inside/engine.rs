@@ -33,10 +33,11 @@ const KEPT_SETTINGS: [&str; 14] = [
     "userns-remap",
 ];
 
-pub async fn start(supplies: &Supplies) -> Result<Engine, NotTried> {
+pub async fn start(supplies: &Supplies, bridge: Option<&str>) -> Result<Engine, NotTried> {
     let (file, log) = (private_path("daemon.json"), private_path("engine.log"));
     let of_host = fs::read(HOST_SETTINGS).unwrap_or_default();
-    fs::write(&file, settings(&of_host, supplies.has_containerd_store).to_string()).to("configure Docker")?;
+    fs::write(&file, settings(&of_host, bridge, supplies.has_containerd_store).to_string())
+        .to("configure Docker")?;
     let mut command = Command::new("dockerd");
     command.arg("--config-file").arg(&file).stdin(Stdio::null()).stdout(Stdio::null());
     let mut daemon = command.stderr(File::create(&log).to("start Docker")?).spawn().to("start Docker")?;
@@ -53,9 +54,10 @@ pub async fn start(supplies: &Supplies) -> Result<Engine, NotTried> {
     Ok(engine)
 }
 
-fn settings(of_host: &[u8], has_containerd_store: bool) -> Value {
+fn settings(of_host: &[u8], bridge: Option<&str>, has_containerd_store: bool) -> Value {
     let mut settings: Map<String, Value> = serde_json::from_slice(of_host).unwrap_or_default();
     settings.retain(|key, _| KEPT_SETTINGS.contains(&key.as_str()));
+    settings.extend(bridge.map(|address| ("bip".to_owned(), address.into())));
     let mut settings = Value::from(settings);
     settings["exec-opts"] = json!(["native.cgroupdriver=cgroupfs"]);
     // An image keeps its id only in the same kind of store.
@@ -76,6 +78,6 @@ mod tests {
             "exec-opts": ["native.cgroupdriver=cgroupfs"],
             "features": { "containerd-snapshotter": false },
         });
-        assert_eq!(settings(of_host, false), expected);
+        assert_eq!(settings(of_host, None, false), expected);
     }
 }

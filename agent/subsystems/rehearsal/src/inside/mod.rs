@@ -70,7 +70,7 @@ async fn rehearse(scene: &Scene) -> Result<Findings, Outcome> {
         let _repeated_at_start = holdfast_systemd::take_over(unit).await;
     }
     let engine = match &scene.supplies {
-        Some(supplies) => Some(engine::start(supplies).await?),
+        Some(supplies) => Some(engine::start(supplies, scene.host.bridge.as_deref()).await?),
         None => None,
     };
     scene
