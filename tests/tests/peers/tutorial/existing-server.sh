@@ -3,7 +3,8 @@
 
 for package in /opt/debian/*.deb; do
   dpkg-deb --field "$package"
-  printf 'Filename: ./%s\nSize: %s\n\n' "${package##*/}" "$(stat --format %s "$package")"
+  printf 'Filename: ./%s\nSize: %s\n' "${package##*/}" "$(stat --format %s "$package")"
+  printf 'SHA256: %s\n\n' "$(sha256sum <"$package" | cut -d' ' -f1)"
 done >/opt/debian/Packages
 echo 'deb [trusted=yes] file:/opt/debian ./' >/etc/apt/sources.list
 echo force-unsafe-io >/etc/dpkg/dpkg.cfg.d/test
