@@ -113,8 +113,3 @@ impl<T, E: Into<io::Error>> Context<T> for Result<T, E> {
         self.map_err(|source| Error::System { action, source: source.into() })
     }
 }
-
-/// Converts the result of a system call that returns -1 for an error.
-pub(crate) fn checked<T: Into<i64> + Copy>(result: T) -> io::Result<T> {
-    if result.into() < 0 { Err(io::Error::last_os_error()) } else { Ok(result) }
-}

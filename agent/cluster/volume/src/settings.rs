@@ -1,8 +1,9 @@
 //! What the agent gives a volume's server at its start.
 
-use crate::error::{Context as _, Error, checked};
+use crate::error::{Context as _, Error};
 use aws_lc_rs::digest::{SHA256, digest};
 use cluster_core::ids::NodeId;
+use holdfast_common::kernel::checked;
 use holdfast_common::mounts::{self, volume::RUN_DIRECTORY};
 use holdfast_guard::spec::VolumeMount;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};

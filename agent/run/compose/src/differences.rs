@@ -289,7 +289,7 @@ mod tests {
         assert!(of_data(&written, &written).is_empty());
         let mut imported = written.clone();
         let source = written.sources["project/certs"].clone();
-        imported.imports.insert("project/certs".into(), Import { node: "n1".into(), source, replaces: None });
+        imported.imports.insert("project/certs".into(), Import::new("n1".into(), source));
         assert!(of_data(&of_host, &imported)[0].contains("a rollback"));
         let lines = of_data(&written, &with(volume("certs", "/c")));
         assert!(lines[0].contains("kept in project/certs") && lines[1].contains("a new volume"), "{lines:?}");

@@ -46,6 +46,11 @@ pub enum Error {
     },
     SourceMissing(String),
     SourceRenamed(String),
+    ImportHasRival {
+        source_name: String,
+        is_update: bool,
+    },
+    NewerDataMissing(String),
     MountExchanged {
         service: String,
         target: String,
@@ -85,6 +90,11 @@ impl ToText for Error {
                 compose::MOUNT_EXCHANGED.with(&[service, target, &former])
             }
             Self::SourceRenamed(source) => compose::SOURCE_RENAMED.with(&[source]),
+            Self::ImportHasRival { source_name, is_update: true } => {
+                relations::RIVAL_IN_UPDATE.with(&[source_name])
+            }
+            Self::ImportHasRival { source_name, .. } => relations::RIVAL_AT_FIRST_START.with(&[source_name]),
+            Self::NewerDataMissing(source) => relations::NEWER_DATA_MISSING.with(&[source]),
             Self::TargetFilled { source_name, target } => {
                 compose::TARGET_FILLED.with(&[source_name, &target.display()])
             }

@@ -221,7 +221,7 @@ fn with_volumes_of_image(
     let mut mounts = service.mounts.clone();
     for target in image.volumes.iter().filter(is_free) {
         let path = anonymous_path(name, target);
-        let mount = Mount { kind: MountKind::Volume, path, subpath: None, read_only: false, selinux: None };
+        let mount = Mount::new(MountKind::Volume, path);
         mounts.insert(format!("/{}", target.trim_matches('/')), mount);
     }
     mounts

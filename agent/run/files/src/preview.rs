@@ -1,6 +1,7 @@
 //! Lets one command see staged files at their final paths, in a mount namespace of its own. So `nginx -t` checks the new
 //! configuration while every other process still reads the old one.
 
+use holdfast_common::kernel::checked;
 use std::{
     ffi::{CStr, CString},
     io,
@@ -35,8 +36,5 @@ impl Preview {
 fn mount(source: &CStr, target: &CStr, flags: libc::c_ulong) -> io::Result<()> {
     // SAFETY: both strings end with a zero byte, and these flags need neither a type nor data.
     checked(unsafe { libc::mount(source.as_ptr(), target.as_ptr(), ptr::null(), flags, ptr::null()) })
-}
-
-fn checked(result: libc::c_int) -> io::Result<()> {
-    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+        .map(drop)
 }

@@ -1,7 +1,7 @@
 //! Errors of the sandbox itself. They say nothing about the service, so they never count against a standby.
 
 use cluster_core::text::{Text, ToText, catalogue::rehearsals};
-use std::{fmt::Display, io};
+use std::fmt::Display;
 
 #[derive(Debug)]
 pub struct NotTried(pub Text);
@@ -17,9 +17,4 @@ impl<T, E: Display> Context<T> for Result<T, E> {
             NotTried(rehearsals::SANDBOX_FAILED.with(&[&format!("can't {action}: {error}").to_text()]))
         })
     }
-}
-
-/// Converts the result of a system call that returns -1 for an error.
-pub fn checked(result: libc::c_int) -> io::Result<()> {
-    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }

@@ -34,3 +34,8 @@ pub fn main(command: &str) -> ExitCode {
         _ => host::main(),
     }
 }
+
+fn refuse_direct_call() -> ExitCode {
+    eprintln!("holdfast: only the agent runs this command; see `holdfast workload rehearse --help`");
+    ExitCode::FAILURE
+}

@@ -39,4 +39,12 @@ templates! {
     4928 LOAN_MOVED "{1} keeps {0} in another place now; apply this project again"
     4929 ROLLBACK_READS_ORIGINAL "that version takes {0} from the host, without what the services have written \
         there since. Apply the earlier Compose file instead, which names the choices"
+    4930 RIVAL_IN_UPDATE "{0} wasn't copied in, because the data has files of an earlier version at its place. Return \
+        to the earlier version, start it, and apply the file again, which then names the choices"
+    4931 RIVAL_AT_FIRST_START "{0} wasn't copied in, because the data has other files at its place, for example \
+        from a snapshot. Delete this workload, and apply it with --keep-data for those files, or with \
+        --replace-data for the host's"
+    4932 NEWER_DATA_MISSING "{0} is outdated, because this workload has copied it in before, but its data is gone. If \
+        it was given back, delete it, and apply it on that host. To begin with the outdated files, delete it, and \
+        apply it with --replace-data"
 }

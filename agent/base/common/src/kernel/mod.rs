@@ -11,3 +11,8 @@ mod sync_tree;
 pub use features::{CloneArgs, Features};
 pub use process_handle::ProcessHandle;
 pub use sync_tree::sync_tree;
+
+/// Converts the result of a system call that returns -1 for an error.
+pub fn checked<T: Into<i64> + Copy>(result: T) -> std::io::Result<T> {
+    if result.into() < 0 { Err(std::io::Error::last_os_error()) } else { Ok(result) }
+}

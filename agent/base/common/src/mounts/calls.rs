@@ -1,5 +1,6 @@
 //! The system calls for mounts.
 
+use crate::kernel::checked;
 use std::{ffi::CString, io, os::unix::ffi::OsStrExt as _, path::Path};
 
 pub fn attach(
@@ -15,6 +16,7 @@ pub fn attach(
     checked(unsafe {
         libc::mount(source.as_ptr(), target.as_ptr(), kind.as_ptr(), flags, options.as_ptr().cast())
     })
+    .map(drop)
 }
 
 pub fn bind(source: &Path, target: &Path) -> io::Result<()> {
@@ -29,13 +31,9 @@ pub fn change(target: &Path, flags: libc::c_ulong) -> io::Result<()> {
 pub fn detach(target: &Path) -> io::Result<()> {
     let target = c_path(target)?;
     // SAFETY: the string lives through the call.
-    checked(unsafe { libc::umount2(target.as_ptr(), libc::MNT_DETACH) })
+    checked(unsafe { libc::umount2(target.as_ptr(), libc::MNT_DETACH) }).map(drop)
 }
 
 fn c_path(path: &Path) -> io::Result<CString> {
     Ok(CString::new(path.as_os_str().as_bytes())?)
-}
-
-fn checked(result: libc::c_int) -> io::Result<()> {
-    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }

@@ -1,9 +1,7 @@
 //! Asynchronous direct I/O of Linux (io_submit(2)). Unlike io_uring, hardened hosts and containers permit it.
 
-use crate::{
-    buffer::{Blocks, Buffer},
-    error::checked,
-};
+use crate::buffer::{Blocks, Buffer};
+use holdfast_common::kernel::checked;
 use rustix::event::{EventfdFlags, PollFd, PollFlags, eventfd, poll};
 use std::{
     collections::BTreeMap,

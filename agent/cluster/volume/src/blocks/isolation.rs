@@ -1,6 +1,7 @@
 //! Keeps the I/O process from ever waiting for the file system that it serves.
 
-use crate::{error::checked, filesystem::mount};
+use crate::filesystem::mount;
+use holdfast_common::kernel::checked;
 use std::{io, path::Path};
 
 const PR_SET_IO_FLUSHER: libc::c_int = 57;

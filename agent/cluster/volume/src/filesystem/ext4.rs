@@ -5,7 +5,7 @@ use super::{
     mount::{self, LoopDevice},
 };
 use crate::{
-    error::{Context as _, Error, checked},
+    error::{Context as _, Error},
     host,
     image::BLOCK_BYTES,
     say,
@@ -13,6 +13,7 @@ use crate::{
 };
 use bytes::Buf as _;
 use cluster_core::ledger::{SyncMode, VolumeReport, VolumeUsage};
+use holdfast_common::kernel::checked;
 use holdfast_common::mounts::volume::BYTES_PER_INODE;
 use rustix::thread::{CapabilitySet, capabilities};
 use std::{

@@ -1,6 +1,7 @@
 //! Connects a free loop device to its file.
 
-use crate::{error::checked, image::BLOCK_BYTES};
+use crate::image::BLOCK_BYTES;
+use holdfast_common::kernel::checked;
 use std::{fs::File, io, os::fd::AsRawFd as _, thread, time::Duration};
 
 const LOOP_SET_FD: libc::Ioctl = 0x4c00;

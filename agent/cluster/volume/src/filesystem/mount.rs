@@ -3,10 +3,11 @@
 use super::{further::store, loop_setup};
 use crate::{
     blocks::fuse::TRANSFER_MAX,
-    error::{Context as _, Error, checked, if_exists},
+    error::{Context as _, Error, if_exists},
     host,
     settings::RunDirectory,
 };
+use holdfast_common::kernel::checked;
 use holdfast_common::mounts;
 pub use holdfast_common::mounts::{attach, change, detach};
 use rustix::fs::{AtFlags, StatxFlags, statx};

@@ -6,7 +6,7 @@
 //! attribute is set while SQLite syncs its first journal, and moves with the volume. A mount with `dirsync` would do the
 //! same, but would slow down the creation of every file.
 
-use crate::error::checked;
+use holdfast_common::kernel::checked;
 use rustix::{
     event::{PollFd, PollFlags, poll},
     fs::{IFlags, ioctl_getflags, ioctl_setflags},

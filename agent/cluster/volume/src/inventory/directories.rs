@@ -1,13 +1,14 @@
 //! Reads the plain directory at the path of a volume, also below its mount, and the originals that are kept beside it.
 
 use crate::{
-    error::{Context as _, Error, checked, if_exists},
+    error::{Context as _, Error, if_exists},
     host,
 };
 use cluster_core::{
     ledger::FoundDirectory,
     limits::{SENTENCE_BYTES, clip},
 };
+use holdfast_common::kernel::checked;
 use holdfast_common::mounts;
 use holdfast_mirror::{Entry, marks::count_new_files};
 use std::{

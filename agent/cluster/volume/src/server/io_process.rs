@@ -7,7 +7,7 @@ use super::{
 use crate::{
     IO_COMMAND,
     control::{Command, IoReport, Startup},
-    error::{Context as _, Error, checked, if_exists},
+    error::{Context as _, Error, if_exists},
     filesystem::mount::FuseMount,
     image::{self, Image, Label},
     say,
@@ -20,6 +20,7 @@ use cluster_core::{
         role::{OpenImage, Stream},
     },
 };
+use holdfast_common::kernel::checked;
 use std::{
     collections::BTreeSet,
     fs::{self, File},

@@ -13,13 +13,14 @@ pub(crate) mod standby;
 
 use crate::{
     VIEW_COMMAND,
-    error::{Context as _, Error, checked},
+    error::{Context as _, Error},
     filesystem::{
         DATA, ext4,
         mount::{self, FuseMount, LoopDevice},
     },
     settings::{RunDirectory, own_program},
 };
+use holdfast_common::kernel::checked;
 use holdfast_common::mounts::volume::FrozenView;
 use protocol::ViewMessage;
 use std::{

@@ -35,7 +35,7 @@ impl Storage {
         }
         let mut pending = Vec::new();
         for (path, import) in &project.imports {
-            if self.replaces(import) {
+            if self.replaces(import) || self.fills_used_place(project, path, import)? {
                 self.record.used.retain(|used| !is_within(used, path));
                 pending.push((path.clone(), import.clone()));
             } else if !self.was_used(path) {
@@ -60,6 +60,33 @@ impl Storage {
             }
             None => Ok(pending),
         }
+    }
+
+    /// Whether an announced import goes to an empty place that a service has had. Fails if that place has files, because the
+    /// service would get those, although `apply` has promised the host's.
+    fn fills_used_place(&self, project: &Project, path: &str, import: &Import) -> Result<bool, Error> {
+        let is_open = import.announced.as_ref().is_some_and(|id| !self.record.replaced.contains(id));
+        if !is_open || !self.was_used(path) {
+            return Ok(false);
+        }
+        if self.record.copying.contains(path) || is_empty(&self.root.join(path))? {
+            return Ok(true);
+        }
+        let is_update = self.record.last_use.id == project.id;
+        Err(Error::ImportHasRival { source_name: import.source.to_string(), is_update })
+    }
+
+    /// Fails unless an original that this workload has copied in before may be copied in again. That is right if the data just
+    /// lacks it, as after the restore of an older snapshot.
+    pub fn check_outdated_import(&self, project: &Project, source: &Source) -> Result<(), Error> {
+        if self.has_unused_source(project) {
+            return Err(Error::SourceRenamed(source.to_string()));
+        }
+        let is_new_data = self.record.used.is_empty() && self.record.carried_out.is_none();
+        if is_new_data && project.as_compose && project.decision.is_none() {
+            return Err(Error::NewerDataMissing(source.to_string()));
+        }
+        Ok(())
     }
 
     fn forget_what_was_given_back(&mut self) {
@@ -165,9 +192,7 @@ impl Storage {
     ) -> Result<(), Error> {
         for (path, destination) in destinations.iter().filter(|(path, _)| is_within(path, ANONYMOUS)) {
             let source = Source::Path(destination.display().to_string());
-            self.record
-                .returned
-                .insert(path.clone(), Import { node: node.to_owned(), source, replaces: None });
+            self.record.returned.insert(path.clone(), Import::new(node.to_owned(), source));
         }
         let stays = |used: &&String| {
             !destinations.iter().any(|(path, _)| overlap(used, path))

@@ -42,7 +42,7 @@ struct Record {
     version: u32,
     /// The paths that a service has had. Nothing is copied into them any more.
     used: BTreeSet<String>,
-    /// The values of `Import::replaces`, `Decision::id` and `EditedOriginal::id` that were carried out.
+    /// The values of `Import::ids`, `Decision::id` and `EditedOriginal::id` that were carried out.
     replaced: BTreeSet<String>,
     /// The paths that have an incomplete copy.
     copying: BTreeSet<String>,
@@ -282,7 +282,7 @@ impl Storage {
         self.record.returned.clear();
         let project = &plan.version.project;
         self.record.used.extend(project.imports.keys().cloned());
-        self.record.replaced.extend(project.imports.values().filter_map(|import| import.replaces.clone()));
+        self.record.replaced.extend(project.imports.values().flat_map(Import::ids));
         for path in std::mem::take(&mut self.record.copying) {
             sync(&self.root.join(path))?;
         }

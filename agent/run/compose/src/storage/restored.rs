@@ -4,7 +4,10 @@
 //! which a restore into a volume leaves in place, has a mark of those that are done.
 
 use super::{Adoption, Storage};
-use crate::{Error, checksum, project::Project};
+use crate::{
+    Error, checksum,
+    project::{Import, Project},
+};
 use holdfast_mirror::marks;
 use serde_json::json;
 
@@ -26,7 +29,7 @@ impl Storage {
             return;
         }
         self.record.carried_out = orders;
-        self.record.replaced.extend(project.imports.values().filter_map(|import| import.replaces.clone()));
+        self.record.replaced.extend(project.imports.values().flat_map(Import::ids));
         self.record.replaced.extend(project.decision.iter().map(|decision| decision.id.clone()));
         self.record.adoption = Adoption::Done { id: project.id.clone() };
         self.record.returned.clear();

@@ -179,8 +179,7 @@ impl Storage {
     }
 
     /// Whether the project no longer mounts a source that the services last wrote to.
-    #[must_use]
-    pub fn has_unused_source(&self, project: &Project) -> bool {
+    pub(super) fn has_unused_source(&self, project: &Project) -> bool {
         let paths = project.data_paths();
         let is_unused = |former: &String| !paths.iter().any(|path| overlap(path, former));
         if self.record.last_use.is_unknown() {

@@ -277,7 +277,8 @@ impl Translator<'_> {
     fn engine_socket(&mut self, name: &str, source: &str) {
         if self.options.allow_engine_socket {
             self.warn(format!(
-                "service {name} mounts {source}: containers that it starts don't move, and outlive the lease"
+                "service {name} mounts {source}: containers that it starts don't move, and outlive the lease, and it \
+                 can't find the project's containers by the label com.docker.compose.project"
             ));
         } else {
             self.refuse(format!(
@@ -313,10 +314,7 @@ impl Translator<'_> {
                     continue;
                 }
                 let read_only = mount["read_only"] == true;
-                service.mounts.insert(
-                    target,
-                    Mount { kind: MountKind::Data, path, subpath: None, read_only, selinux: None },
-                );
+                service.mounts.insert(target, Mount { read_only, ..Mount::new(MountKind::Data, path) });
                 // The engine can't create a mount point in a read-only mount.
                 self.result.project.created_paths.insert(source.name().to_owned());
             }

@@ -1,6 +1,6 @@
 //! What an operator must know after a give-back, because some service may otherwise run on outdated files.
 
-use super::{unused_sources::directory_of, writers::Writers};
+use super::{mount_users::MountUsers, unused_sources::directory_of};
 use crate::error::Error;
 use bollard::Docker;
 use cluster_core::ledger::FoundDirectory;
@@ -36,7 +36,7 @@ impl Caveat {
         project: &Project,
         data: &Path,
         sources: &BTreeMap<PathBuf, PathBuf>,
-        others: &Writers,
+        others: &MountUsers,
     ) -> Result<Vec<Self>, Error> {
         let mut found = Vec::new();
         for (destination, live) in sources {

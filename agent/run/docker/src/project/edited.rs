@@ -1,6 +1,6 @@
 //! Searches the originals of a project for edits, on behalf of `apply`. Changes nothing.
 
-use super::{volumes, writers::Writers};
+use super::{mount_users::MountUsers, volumes};
 use crate::error::{Error, has_status};
 use bollard::Docker;
 use holdfast_compose::{
@@ -24,7 +24,7 @@ pub struct EditedSource {
 /// `name` is a path, or the name of a volume. Returns `None` if this host lacks it.
 pub(super) async fn search(
     docker: &Docker,
-    writers: &Writers,
+    users: &MountUsers,
     workload: &str,
     name: &str,
     live: &str,
@@ -38,7 +38,7 @@ pub(super) async fn search(
         }
     };
     let Some(path) = path else { return Ok(None) };
-    let writer = writers.of(&path);
+    let writer = users.writer_of(&path);
     let (workload, live) = (workload.to_owned(), PathBuf::from(live));
     let compare = move || -> Result<Option<EditedSource>, ProjectError> {
         let Some(original) = Original::open(&path, &workload)? else { return Ok(None) };

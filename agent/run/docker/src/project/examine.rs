@@ -3,9 +3,9 @@
 use super::{
     edited::{self, EditedSource},
     images,
+    mount_users::MountUsers,
     original::{self, Original},
     survey, volumes,
-    writers::Writers,
 };
 use crate::{
     engine::{connect, engine, find_socket},
@@ -103,13 +103,13 @@ pub async fn examine(question: Question) -> Result<Findings, Error> {
     findings.containers = originals.iter().map(describe).collect();
     findings.images =
         try_join_all(question.images.into_iter().map(|image| pin(&docker, image, &originals))).await?;
-    let writers =
-        Writers::find(&docker, &question.workload, &Vec::from_iter(originals.iter().map(Original::id)))
+    let users =
+        MountUsers::find(&docker, &question.workload, &Vec::from_iter(originals.iter().map(Original::id)))
             .await?;
     let source = async |path: PathBuf| {
         // The workload itself still has the part of a directory that it has copied in.
         let of_parent = marks::copied_with_parent_to(&path).filter(|other| *other != question.workload);
-        let (writer, found) = (writers.of(&path), measure(path).await?);
+        let (writer, found) = (users.writer_of(&path), measure(path).await?);
         Ok::<_, Error>(ExistingSource { writer, copied_to: found.copied_to.clone().or(of_parent), ..found })
     };
     for path in question.paths.into_iter().filter(|path| Path::new(path).exists()) {
@@ -125,14 +125,14 @@ pub async fn examine(question: Question) -> Result<Findings, Error> {
             Some(directory) => source(directory).await?,
             None => ExistingSource { remote: true, ..ExistingSource::default() },
         };
-        found.writer = found.writer.or_else(|| writers.of(Path::new(&volume.mountpoint)));
+        found.writer = found.writer.or_else(|| users.writer_of(Path::new(&volume.mountpoint)));
         findings.volumes.insert(name, found);
     }
     for name in question.surveyed {
         findings.surveyed.insert(name.clone(), survey::nature_of(&docker, &name).await?);
     }
     for (name, live) in question.originals {
-        let found = edited::search(&docker, &writers, &question.workload, &name, &live).await?;
+        let found = edited::search(&docker, &users, &question.workload, &name, &live).await?;
         findings.edits.extend(found.map(|found| (name, found)));
     }
     Ok(findings)

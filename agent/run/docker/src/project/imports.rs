@@ -30,9 +30,8 @@ impl Provider {
                 && marks::copied_to(&directory).is_some_and(|copied_to| copied_to == self.settings.workload);
             let project = project.clone();
             let copy = move |storage: &mut Storage| {
-                // Otherwise the data just lacks it, as after the restore of an older snapshot.
-                if is_outdated && storage.has_unused_source(&project) {
-                    return Err(ProjectError::SourceRenamed(source.to_string()));
+                if is_outdated {
+                    storage.check_outdated_import(&project, &source)?;
                 }
                 storage.copy_in(&path, &directory)
             };

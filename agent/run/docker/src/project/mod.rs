@@ -12,6 +12,7 @@ mod exits;
 mod give_back;
 pub(crate) mod images;
 mod imports;
+mod mount_users;
 mod names;
 pub(crate) mod networks;
 mod original;
@@ -23,7 +24,6 @@ mod survey;
 mod unused_sources;
 mod update;
 mod volumes;
-mod writers;
 
 pub use edited::EditedSource;
 pub use examine::{

@@ -1,7 +1,7 @@
 //! Finds destinations for the data that no service of the present version mounts, so that a give-back leaves none of it behind
 //! in silence. A service may have been removed, scaled to zero, or added to the file again.
 
-use super::{volumes, writers::Writers};
+use super::{mount_users::MountUsers, volumes};
 use crate::error::{Error, has_status};
 use bollard::Docker;
 use cluster_core::ledger::FoundDirectory;
@@ -21,7 +21,7 @@ pub struct UnusedSources<'u> {
     pub data: &'u Path,
     /// What Compose's new containers mount.
     pub mounted: BTreeSet<PathBuf>,
-    pub writers: &'u Writers,
+    pub users: &'u MountUsers,
 }
 
 impl UnusedSources<'_> {
@@ -61,7 +61,7 @@ impl UnusedSources<'_> {
             && marks::survey(destination, &mut found).is_ok()
             && found.new_files == 0;
         let is_awaited = self.mounted.contains(destination) && is_empty(destination).unwrap_or(false);
-        (is_old_original || is_awaited) && self.writers.of(destination).is_none()
+        (is_old_original || is_awaited) && self.users.writer_of(destination).is_none()
     }
 }
 

@@ -13,7 +13,7 @@ mod watch;
 
 use crate::{
     INIT_COMMAND,
-    error::{Context as _, NotTried, checked},
+    error::{Context as _, NotTried},
     plan::{self, Outcome, Plan, Scene},
     refusals,
     sandbox::{self, Entrance, OWN_DIRECTORY},
@@ -24,6 +24,7 @@ use cluster_core::{
 };
 use control_group::ControlGroup;
 use data::Data;
+use holdfast_common::kernel::checked;
 use holdfast_common::{mounts, user::DEFAULT_PATH};
 use holdfast_docker::sandbox::{Needs, Supplies};
 use root::Root;
@@ -40,8 +41,7 @@ use watch::Watch;
 
 pub fn main() -> ExitCode {
     let Ok(plan) = plan::receive::<Plan>(io::stdin().lock()) else {
-        eprintln!("holdfast: only the agent runs this command; see `holdfast workload rehearse --help`");
-        return ExitCode::FAILURE;
+        return crate::refuse_direct_call();
     };
     let watch = Watch::start();
     let outcome = rehearse(plan, &watch).unwrap_or_else(|outcome| outcome);

@@ -36,8 +36,7 @@ const ASK_EVERY: Duration = Duration::from_millis(50);
 
 pub fn main() -> ExitCode {
     if !Path::new(OWN_DIRECTORY).exists() {
-        eprintln!("holdfast: only the agent runs this command; see `holdfast workload rehearse --help`");
-        return ExitCode::FAILURE;
+        return crate::refuse_direct_call();
     }
     let outcome = plan::receive(io::stdin().lock()).map_err(Outcome::from).and_then(|scene: Scene| {
         let runtime =

@@ -1,9 +1,10 @@
 //! The network of a sandbox: the host's and the workloads' addresses on a tunnel that leads nowhere.
 
 use crate::{
-    error::{Context as _, NotTried, checked},
+    error::{Context as _, NotTried},
     plan::Plan,
 };
+use holdfast_common::kernel::checked;
 use holdfast_common::netlink::{NLM_F_CREATE, NLM_F_REPLACE, attribute, request};
 use rustix::net::{self, AddressFamily, SocketFlags, SocketType};
 use std::{

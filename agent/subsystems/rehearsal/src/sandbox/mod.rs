@@ -9,9 +9,10 @@ mod systemd;
 
 use crate::{
     INSIDE_COMMAND,
-    error::{Context as _, NotTried, checked},
+    error::{Context as _, NotTried},
     plan::{self, Outcome},
 };
+use holdfast_common::kernel::checked;
 use holdfast_common::mounts;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
@@ -82,8 +83,7 @@ pub fn restrictions(of: &StatVfs) -> libc::c_ulong {
 pub fn main() -> ExitCode {
     let entrance = std::env::var(VARIABLE).ok().and_then(|text| serde_json::from_str::<Entrance>(&text).ok());
     let Some(entrance) = entrance.filter(|_| rustix::process::getpid().is_init()) else {
-        eprintln!("holdfast: only the agent runs this command; see `holdfast workload rehearse --help`");
-        return ExitCode::FAILURE;
+        return crate::refuse_direct_call();
     };
     let Err(error) = run(&entrance);
     let _parent_is_gone = plan::send(io::stdout().lock(), &Outcome::from(error));

@@ -1,14 +1,19 @@
 //! Finds what a project already has on a host, and adopts its containers.
 
-use super::{age::Target, images, imports::new_sources, mismatch};
+use super::{
+    ComposeArgs,
+    age::Target,
+    images, mismatch,
+    sources::{self, Sources},
+};
 use crate::{client::CliClient, error::CliError, error_json};
 use holdfast_compose::{
     config::Request,
-    project::{Original, Project, Source},
+    project::{Original, Project},
     translate::Translation,
 };
 use holdfast_config::convert::ToWire as _;
-use holdfast_proto::v1::{ExamineProjectRequest, ExamineProjectResponse};
+use holdfast_proto::v1::{ExamineProjectRequest, ExamineProjectResponse, ExaminedContainer};
 use std::collections::BTreeSet;
 
 /// The node whose engine is asked.
@@ -20,8 +25,8 @@ pub struct Site {
     pub project: String,
     /// Empty once the project is a workload.
     file: String,
-    /// Whether Compose itself has created containers of the project there.
-    pub has_containers: bool,
+    /// Those that Compose itself has created for the project there.
+    containers: Vec<ExaminedContainer>,
     /// False while the cluster has agents of release 0.3.
     pub knows_as_compose: bool,
 }
@@ -60,13 +65,27 @@ impl Site {
             is_source,
             project,
             file,
-            has_containers: !found.containers.is_empty(),
+            containers: found.containers,
             knows_as_compose: found.knows_as_compose,
         })
     }
 
     pub fn node(&self) -> &str {
         &self.node
+    }
+
+    pub const fn has_containers(&self) -> bool {
+        !self.containers.is_empty()
+    }
+
+    /// The anonymous volumes of services that an update adds, and that Compose has run before.
+    pub fn volumes_of_new_services(&self, translation: &Translation, earlier: Option<&Project>) -> Sources {
+        let Some(earlier) = earlier.filter(|_| self.is_source && translation.project.as_compose) else {
+            return Sources::new();
+        };
+        let mut containers = self.containers.clone();
+        containers.retain(|container| !earlier.services.contains_key(&container.service));
+        sources::anonymous_volumes(translation, &containers)
     }
 
     /// This node, if its data is meant.
@@ -77,7 +96,7 @@ impl Site {
     /// This node, if it has containers of the project that aren't the workload's original.
     pub fn node_of_other_installation(&self, earlier: &Project) -> Option<&str> {
         let is_original = earlier.original.as_ref().is_some_and(|original| original.node == self.node);
-        (self.is_source && self.has_containers && !is_original).then_some(&self.node)
+        (self.is_source && self.has_containers() && !is_original).then_some(&self.node)
     }
 
     pub async fn examine(
@@ -86,22 +105,17 @@ impl Site {
         workload: &str,
         translation: &Translation,
         earlier: Option<&Project>,
-        pull: bool,
+        args: &ComposeArgs,
     ) -> Result<ExamineProjectResponse, CliError> {
-        let mut question = ExamineProjectRequest {
-            node: self.node.clone(),
+        let mut sources = sources::candidates(translation, earlier, args.choice());
+        sources.extend(self.volumes_of_new_services(translation, earlier));
+        let question = ExamineProjectRequest {
             workload: workload.to_owned(),
             file: self.file.clone(),
             project: if earlier.is_none() { self.project.clone() } else { String::new() },
-            images: images::questions(translation, earlier, pull).to_wire(),
-            ..Default::default()
+            images: images::questions(translation, earlier, args.pull).to_wire(),
+            ..sources::question(&self.node, sources.values().filter(|_| self.is_source))
         };
-        for source in new_sources(translation, earlier).into_values().filter(|_| self.is_source) {
-            match source {
-                Source::Path(path) => question.paths.push(path),
-                Source::Volume(name) => question.volumes.push(name),
-            }
-        }
         Ok(client.examine_project(question).await?)
     }
 

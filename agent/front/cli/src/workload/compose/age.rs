@@ -19,6 +19,8 @@ pub struct Target<'t> {
     /// What a deleted workload of this name has left.
     pub image: Option<StoredData>,
     pub choice: Choice,
+    /// The sources that this update mounts in the place of a service's data.
+    pub exchanged: Vec<Source>,
 }
 
 impl Target<'_> {
@@ -66,6 +68,14 @@ pub fn age(
     check_available(existing, target, &found.node)?;
     // An update that has failed may have copied it in, and the earlier version hasn't run since.
     let is_superseded = existing.copied_to.as_deref() == Some(name) && existing.new_files == 0;
+    // Another change may need the flag, which mustn't revert a service that is switched on again.
+    let is_resumed = is_superseded
+        && target.earlier.is_some()
+        && !target.mounts_from_host(source)
+        && !target.exchanged.contains(source);
+    if is_resumed && target.choice == Choice::Host {
+        return Ok(Age::Older);
+    }
     if target.choice == Choice::Host || (target.mounts_from_host(source) && !is_superseded) {
         return Ok(Age::Newer);
     }
@@ -208,6 +218,17 @@ mod tests {
             ExaminedSource { new_files: 1, given_back_by: Some("shop".into()), ..Default::default() };
         assert_eq!(age_of(&given_back, true, &deleted(Choice::Newest)), Ok(Age::Newer));
         assert_eq!(age_of(&given_back, false, &shop(Choice::Newest)), Ok(Age::Newer));
+    }
+
+    #[test]
+    fn an_update_takes_an_unchanged_original_only_for_a_mount_that_it_exchanges() {
+        let earlier = Project::default();
+        let mut update = Target { earlier: Some(&earlier), ..shop(Choice::Host) };
+        assert_eq!(age_of(&copied_to("shop"), false, &update), Ok(Age::Older));
+        let edited = ExaminedSource { new_files: 1, ..copied_to("shop") };
+        assert_eq!(age_of(&edited, false, &update), Ok(Age::Newer));
+        update.exchanged.push(Source::Volume("shop_db".into()));
+        assert_eq!(age_of(&copied_to("shop"), false, &update), Ok(Age::Newer));
     }
 
     #[test]

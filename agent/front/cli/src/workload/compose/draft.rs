@@ -5,7 +5,7 @@ use super::{
     directories::Directories,
     edits, images, imports, invalid, is_own_file, loans,
     outside::Outside,
-    sharing, spec,
+    sharing, sources, spec,
     stored::{NewSecret, Stored},
 };
 use crate::{
@@ -189,12 +189,11 @@ impl Draft {
         let mut translation = translate(&config, &options);
         self.check_identity(&mut translation, earlier.as_ref(), &site);
         self.check_refusals(&translation, dry_run)?;
-        let mut found =
-            site.examine(client, &self.spec.name, &translation, earlier.as_ref(), args.pull).await?;
+        let mut found = site.examine(client, &self.spec.name, &translation, earlier.as_ref(), args).await?;
         let unbuilt = images::unbuilt(&config, &translation, earlier.as_ref(), &found);
         if !unbuilt.is_empty() && !dry_run {
             images::build(&self.request, &program, &translation.project, &unbuilt).await?;
-            found = site.examine(client, &self.spec.name, &translation, earlier.as_ref(), args.pull).await?;
+            found = site.examine(client, &self.spec.name, &translation, earlier.as_ref(), args).await?;
         }
         let image = match earlier {
             Some(_) => None,
@@ -206,8 +205,9 @@ impl Draft {
             node: data_node,
             image,
             choice: args.choice(),
+            exchanged: sources::exchanged(&translation, earlier.as_ref()).into_values().collect(),
         };
-        let renamed = imports::renamed_sources(&translation, &target, &found);
+        let renamed = sources::renamed(&translation, &target, &found);
         if !renamed.is_empty() {
             options.sources.extend(renamed.clone());
             translation = translate(&config, &options);
@@ -233,7 +233,7 @@ impl Draft {
         );
         let places = imports::examine_places(client, &translation, &target, &options.data_path).await?;
         let imports::Planned { bytes: imported_bytes, mut replaces_data, is_unproven } =
-            imports::plan(&mut translation, &target, &found, &outside, &places);
+            imports::plan(&mut translation, &target, &site, &found, &outside, &places);
         replaces_data |=
             super::small_files::check(&mut translation, &target, site.source_node(), &options.data_path);
         super::elsewhere::check(client, &mut translation, &target, &found, workloads).await?;
@@ -277,7 +277,7 @@ impl Draft {
             data_path: self.spec.data_directory().unwrap_or_default().to_owned(),
             named_profiles: self.named_profiles.clone(),
             sources: present.sources.clone(),
-            is_adoption: earlier.is_none() && site.has_containers,
+            is_adoption: earlier.is_none() && site.has_containers(),
             ignored_access: present.ignored_access.clone(),
             data_paths: present.data_paths().into_iter().map(str::to_owned).collect(),
             ignored_paths: self.spec.ignored_paths.clone(),

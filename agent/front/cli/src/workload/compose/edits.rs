@@ -3,7 +3,7 @@
 //! Edits are carried over only into a directory that no service has written, such as one with configuration or a static site.
 //! Otherwise a stray container on the originals could mix two states of a database.
 
-use super::{age::Target, imports::new_sources};
+use super::{age::Target, sources};
 use crate::client::{CliClient, request_ids};
 use holdfast_compose::{
     listing,
@@ -22,7 +22,7 @@ pub async fn plan(
     data_path: &str,
 ) {
     let Some(earlier) = target.earlier else { return };
-    let new = new_sources(translation, Some(earlier));
+    let new = sources::added(translation, Some(earlier));
     let mut originals = translation.sources.clone();
     originals.retain(|path, _| !new.contains_key(path) && !translation.project.files.contains_key(path));
     translation.project.edited.clone_from(&earlier.edited);
@@ -174,13 +174,7 @@ mod tests {
 
     fn handled(as_compose: bool, edits: OriginalEdits) -> Translation {
         let path = "project/conf".to_owned();
-        let mount = Mount {
-            kind: MountKind::Data,
-            path: path.clone(),
-            subpath: None,
-            read_only: false,
-            selinux: None,
-        };
+        let mount = Mount::new(MountKind::Data, path.clone());
         let web = Service { mounts: [("/conf".into(), mount)].into(), ..Service::default() };
         let services = [("web".into(), web), ("db".into(), Service::default())].into();
         let mut translation = Translation {

@@ -1,7 +1,7 @@
 //! Looks for the newest files of a new source in the places that its own name doesn't lead to: behind a link, on the host of
 //! the adoption, and in the data of other workloads. Otherwise a service would start with old files, or with none.
 
-use super::{age::Target, imports::new_sources, stored::Stored};
+use super::{age::Target, sources, stored::Stored};
 use crate::{client::CliClient, data, error::CliError};
 use holdfast_common::mounts;
 use holdfast_compose::{
@@ -10,7 +10,7 @@ use holdfast_compose::{
     translate::Translation,
 };
 use holdfast_docker::project::{former_copy_of, host_identity};
-use holdfast_proto::v1::{ExamineProjectRequest, ExamineProjectResponse, StoredDataKind, WorkloadSpec};
+use holdfast_proto::v1::{ExamineProjectResponse, StoredDataKind, WorkloadSpec};
 use std::{collections::BTreeSet, path::Path};
 
 /// The imports must be planned. `--replace-data` accepts all that concerns other hosts and workloads.
@@ -46,7 +46,7 @@ fn empty_sources(translation: &Translation, earlier: Option<&Project>) -> Vec<So
             && !project.files.contains_key(path)
             && earlier.is_none_or(|earlier| place_of(&earlier.sources, source).is_none())
     };
-    new_sources(translation, earlier).into_iter().filter(is_empty).map(|(_, source)| source).collect()
+    sources::added(translation, earlier).into_iter().filter(is_empty).map(|(_, source)| source).collect()
 }
 
 /// Each name would get a copy of its own, or would keep the original.
@@ -98,26 +98,13 @@ async fn check_first_host(
 ) {
     let first = target.earlier.and_then(|earlier| earlier.applied_on.as_deref());
     let Some(node) = first.filter(|node| *node != examined) else { return };
-    let mut question = ExamineProjectRequest { node: node.to_owned(), ..Default::default() };
-    for source in empty {
-        match source {
-            Source::Path(path) => question.paths.push(path.clone()),
-            Source::Volume(name) => question.volumes.push(name.clone()),
-        }
-    }
-    let Ok(found) = client.examine_project(question).await else {
+    let Ok(found) = client.examine_project(sources::question(node, empty)).await else {
         let warning = format!(
             "warning: {node}, where the project came from, can't be asked for the files of its new mounts"
         );
         return translation.notes.push(warning);
     };
-    let has_files = |source: &&Source| {
-        found
-            .paths
-            .get(source.name())
-            .or(found.volumes.get(source.name()))
-            .is_some_and(|there| there.bytes > 0)
-    };
+    let has_files = |source: &&Source| sources::examined(source, &found).is_some_and(|there| there.bytes > 0);
     let name = target.workload;
     translation.refusals.extend(empty.iter().filter(has_files).map(|source| {
         format!(

@@ -1,8 +1,10 @@
 //! Plans which volumes and directories of a host are copied in. Newer data is never replaced by older data unasked.
 
 use super::{
+    adoption::Site,
     age::{Age, Target, age, age_in_update},
     outside::Outside,
+    sources::{self, examined},
 };
 use crate::{
     client::{CliClient, request_ids},
@@ -12,12 +14,12 @@ use cluster_core::ledger::WorkloadSpec;
 use holdfast_common::size::size;
 use holdfast_compose::{
     differences, listing,
-    project::{Access, Choice, Decision, Import, Project, Source, anonymous_path, is_within},
+    project::{Access, Choice, Decision, Import, Project, Source},
     storage::RECORD,
     translate::Translation,
 };
-use holdfast_proto::v1::{ExamineProjectRequest, ExamineProjectResponse, ExaminedContainer, ExaminedSource};
-use std::{collections::BTreeMap, fs, io, path::Path};
+use holdfast_proto::v1::{ExamineProjectRequest, ExamineProjectResponse, ExaminedSource};
+use std::{collections::BTreeMap, fs, io};
 
 const OF_DELETED_WORKLOAD: &str = ". If the deleted workload had this source from its host, add --keep-data on the host \
     that ran it last, and the source is copied in";
@@ -32,35 +34,6 @@ pub struct Planned {
     pub is_unproven: bool,
 }
 
-/// The sources that were renamed after this workload had copied them in, by their former paths in the data.
-pub fn renamed_sources(
-    translation: &Translation,
-    target: &Target<'_>,
-    found: &ExamineProjectResponse,
-) -> BTreeMap<String, Source> {
-    let Some(earlier) = target.earlier.filter(|_| target.choice != Choice::Host) else {
-        return BTreeMap::new();
-    };
-    let sources = new_sources(translation, Some(earlier));
-    let renamed = differences::exchanged_paths(earlier, &translation.project).into_iter().filter_map(
-        |(former, new)| {
-            let source = sources.get(new)?;
-            let was_copied = examined(source, found)?.copied_to.as_deref() == Some(target.workload);
-            let has_vanished =
-                matches!(earlier.sources.get(former)?, Source::Path(path) if !Path::new(path).exists());
-            (was_copied && has_vanished).then(|| (former.to_owned(), source.clone()))
-        },
-    );
-    renamed.collect()
-}
-
-fn examined<'f>(source: &Source, found: &'f ExamineProjectResponse) -> Option<&'f ExaminedSource> {
-    match source {
-        Source::Path(path) => found.paths.get(path),
-        Source::Volume(name) => found.volumes.get(name),
-    }
-}
-
 /// What the data has where an update mounts new sources, by their paths in it. A removed service or a failed version may have
 /// used such a place. Empty if the data isn't mounted.
 pub async fn examine_places(
@@ -69,7 +42,7 @@ pub async fn examine_places(
     target: &Target<'_>,
     data_path: &str,
 ) -> Result<BTreeMap<String, ExaminedSource>, CliError> {
-    let new = new_sources(translation, target.earlier);
+    let new = sources::candidates(translation, target.earlier, target.choice);
     let is_update = target.earlier.is_some() && translation.project.as_compose && !new.is_empty();
     let Some(node) = target.node.filter(|_| is_update) else { return Ok(BTreeMap::new()) };
     let live = |path: &str| format!("{data_path}/{path}");
@@ -84,6 +57,7 @@ pub async fn examine_places(
 pub fn plan(
     translation: &mut Translation,
     target: &Target<'_>,
+    site: &Site,
     found: &ExamineProjectResponse,
     outside: &Outside,
     places: &BTreeMap<String, ExaminedSource>,
@@ -98,8 +72,12 @@ pub fn plan(
             !losses.is_empty() || differences::may_hide_data(earlier, &translation.project);
         translation.refusals.extend(losses.into_iter().filter(|_| target.choice != Choice::Host));
     }
-    let mut sources = new_sources(translation, target.earlier);
-    sources.extend(anonymous_volumes(translation, &found.containers));
+    let mut sources = sources::added(translation, target.earlier);
+    // A subdirectory that has live files keeps them.
+    let narrowed = sources::candidates(translation, target.earlier, target.choice).into_iter();
+    sources.extend(narrowed.filter(|(path, _)| places.get(path).is_some_and(|place| place.bytes == 0)));
+    sources.extend(sources::anonymous_volumes(translation, &found.containers));
+    sources.extend(site.volumes_of_new_services(translation, target.earlier));
     let mut report = Report::default();
     for (path, source) in sources {
         // The version has the content of a small file, unless a container may still write it.
@@ -124,15 +102,21 @@ pub fn plan(
                 translation.refusals.push(format!("{what} {why}{hint}"));
             }
             Ok(age) => {
-                report.add(what, &age, &found.node, existing.bytes);
+                let is_rejected = age == Age::Unknown && target.choice == Choice::Workload;
+                report.add(
+                    what,
+                    if is_rejected { &Age::Rejected } else { &age },
+                    &found.node,
+                    existing.bytes,
+                );
                 planned.bytes += existing.bytes;
                 planned.replaces_data |= age == Age::Newer;
                 planned.is_unproven |= matches!(age, Age::Unknown | Age::Unrivalled);
                 let replaces = matches!(age, Age::Newer | Age::Unrivalled).then(request_ids::next);
-                translation
-                    .project
-                    .imports
-                    .insert(path, Import { node: found.node.clone(), source, replaces });
+                let announced = (translation.project.as_compose && needs_check(&age, existing, target))
+                    .then(request_ids::next);
+                let import = Import { node: found.node.clone(), source, replaces, announced };
+                translation.project.imports.insert(path, import);
             }
         }
     }
@@ -151,6 +135,15 @@ pub fn plan(
         });
     }
     planned
+}
+
+/// Whether only the start can tell that the data has nothing at the source's place. The data's record decides about files that
+/// were given back.
+fn needs_check(age: &Age, existing: &ExaminedSource, target: &Target<'_>) -> bool {
+    *age == Age::Unknown
+        && target.choice.is_open()
+        && existing.new_files > 0
+        && existing.given_back_by.as_deref() != Some(target.workload)
 }
 
 /// The files of an absolute path or an external volume are those of the host that runs the project, unless only this host has
@@ -315,46 +308,6 @@ fn described(path: &str, source: &Source) -> String {
         Some((service, _)) => format!("an anonymous volume of service {service}"),
         None => source.to_string(),
     }
-}
-
-/// What an earlier version had is in the data already, and its source is outdated.
-pub fn new_sources(translation: &Translation, earlier: Option<&Project>) -> BTreeMap<String, Source> {
-    let known = earlier.map(Project::data_paths).unwrap_or_default();
-    let is_new = |path: &String| !known.iter().any(|known| is_within(path, known));
-    translation
-        .sources
-        .iter()
-        .filter(|(path, _)| is_new(path))
-        .map(|(path, source)| (path.clone(), source.clone()))
-        .collect()
-}
-
-/// The volumes without a name that the containers have, by their paths in the data.
-fn anonymous_volumes(
-    translation: &Translation,
-    containers: &[ExaminedContainer],
-) -> BTreeMap<String, Source> {
-    let services = &translation.project.services;
-    let mut known: Vec<_> = containers
-        .iter()
-        .filter_map(|container| Some((container, services.get(&container.service)?)))
-        .collect();
-    // A volume belongs to the service that doesn't only borrow it.
-    known.sort_by_key(|(_, service)| service.definition.contains_key("volumes_from"));
-    let mut found = BTreeMap::new();
-    for (container, service) in known.into_iter().filter(|(_, service)| service.replicas == 1) {
-        for (target, name) in &container.volumes {
-            let (path, source) = (anonymous_path(&container.service, target), Source::Volume(name.clone()));
-            let has_other_mount = service.mounts.get(target).is_some_and(|mount| mount.path != path)
-                || service.list("volumes").any(|mount| mount["target"] == **target);
-            if !has_other_mount
-                && !translation.sources.values().chain(found.values()).any(|known| *known == source)
-            {
-                found.insert(path, source);
-            }
-        }
-    }
-    found
 }
 
 /// A directory that can't be read may have files.

@@ -1,6 +1,6 @@
 //! Finds the directories that a project can borrow from other workloads, and refuses what would break a loan.
 
-use super::{adoption::Site, stored::Stored};
+use super::{adoption::Site, sources, stored::Stored};
 use crate::{
     client::CliClient,
     error::CliError,
@@ -113,6 +113,13 @@ pub async fn check_new(
                  from {node}, and otherwise give it another name",
                 origin.unwrap_or_default()
             ));
+        } else if let Some((node, original)) = stored.data_node().zip(loan.original())
+            && stored.workload.stopped
+            && is_given_back(client, node, &original).await?
+        {
+            translation.refusals.push(format!(
+                "{source} is in the data of {lender}, which was given back; first run `holdfast workload delete {lender}`"
+            ));
         } else if let Some(node) = stored.data_node()
             && kind_of(client, node, &loan.path.to_string_lossy()).await? == SurveyedKind::File
         {
@@ -182,14 +189,7 @@ pub async fn check_returned(
             check_live_path(loan)?;
             continue;
         };
-        let mut question = ExamineProjectRequest { node: node.to_owned(), ..Default::default() };
-        match &original {
-            Source::Path(path) => question.paths.push(path.clone()),
-            Source::Volume(name) => question.volumes.push(name.clone()),
-        }
-        let found = client.examine_project(question).await?;
-        let source = found.paths.get(original.name()).or_else(|| found.volumes.get(original.name()));
-        if !source.is_some_and(|source| source.given_back_by.is_some() && source.copied_to.is_none()) {
+        if !is_given_back(client, node, &original).await? {
             return Err(CliError::Failed(clean(&format!(
                 "nothing was given back, because {original} on {node} is outdated. Its newest files are in the data of {0}; \
                  apply {0} again, and give it back on {node} first",
@@ -198,6 +198,12 @@ pub async fn check_returned(
         }
     }
     Ok(())
+}
+
+async fn is_given_back(client: &CliClient, node: &str, original: &Source) -> Result<bool, CliError> {
+    let found = client.examine_project(sources::question(node, [original])).await?;
+    let source = sources::examined(original, &found);
+    Ok(source.is_some_and(|source| source.given_back_by.is_some() && source.copied_to.is_none()))
 }
 
 /// A give-back runs on the host of the data. Compose would create an empty directory in the place of the lender's.

@@ -17,6 +17,7 @@ mod outside;
 mod sharing;
 pub(super) mod show;
 mod small_files;
+mod sources;
 mod spec;
 mod stored;
 

@@ -1,7 +1,7 @@
 //! Examines the absolute paths and external volumes of a project. Their files are on the host that runs the project, wherever
 //! the command is given.
 
-use super::{age::Target, imports::new_sources};
+use super::{age::Target, sources};
 use crate::{client::CliClient, error::CliError};
 use holdfast_compose::{
     listing,
@@ -57,7 +57,7 @@ impl Outside {
 
     /// The sources that this version is the first to replicate.
     fn new_sources(&self, translation: &Translation, earlier: Option<&Project>) -> Vec<Source> {
-        new_sources(translation, earlier).into_values().filter(|source| self.has(source)).collect()
+        sources::added(translation, earlier).into_values().filter(|source| self.has(source)).collect()
     }
 
     pub async fn examine_data_node(
@@ -68,17 +68,10 @@ impl Outside {
     ) -> Result<(), CliError> {
         let sources = self.new_sources(translation, target.earlier);
         let Some(node) = target.node.filter(|_| !sources.is_empty()) else { return Ok(()) };
-        let mut question = ExamineProjectRequest {
-            node: node.to_owned(),
+        let question = ExamineProjectRequest {
             workload: target.workload.to_owned(),
-            ..Default::default()
+            ..sources::question(node, &sources)
         };
-        for source in sources {
-            match source {
-                Source::Path(path) => question.paths.push(path),
-                Source::Volume(name) => question.volumes.push(name),
-            }
-        }
         self.on_data_node = Some(client.examine_project(question).await?);
         Ok(())
     }

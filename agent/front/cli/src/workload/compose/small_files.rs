@@ -61,13 +61,7 @@ mod tests {
 
     fn version(text: &str) -> Project {
         let path = "notes".to_owned();
-        let mount = Mount {
-            kind: MountKind::Data,
-            path: path.clone(),
-            subpath: None,
-            read_only: false,
-            selinux: None,
-        };
+        let mount = Mount::new(MountKind::Data, path.clone());
         let file =
             File { content: Content::Installed(checksum(text.as_bytes())), mode: 0o644, user: 0, group: 0 };
         Project {

@@ -55,9 +55,7 @@ impl Host {
         let mut plan = self.plan(&volume("db", "/db"));
         let (node, project) = ("n1".to_owned(), &mut plan.version.project);
         let source = Source::Volume("shop_db".to_owned());
-        project
-            .imports
-            .insert("volumes/db".to_owned(), Import { node: node.clone(), source, replaces: None });
+        project.imports.insert("volumes/db".to_owned(), Import::new(node.clone(), source));
         project.original = Some(Original { node, runs: true, hostnames: BTreeMap::new() });
         plan
     }

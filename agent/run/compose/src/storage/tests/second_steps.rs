@@ -110,3 +110,50 @@ fn a_loan_is_refused_once_its_lender_keeps_the_source_elsewhere() {
     host.start(&renamed).unwrap();
     assert!(matches!(loans::provide(&loan), Err(Error::LoanMoved { .. })));
 }
+
+/// The adoption of `Host::adoption`, as `apply` plans it when it can't see the data.
+fn announced(host: &Host, id: &str) -> Plan {
+    let mut plan = host.adoption();
+    let stored =
+        json!({ "node": "n1", "source": { "volume": "shop_db" }, "replaces": null, "announced": "0a1b" });
+    plan.version.project.imports.insert("volumes/db".to_owned(), serde_json::from_value(stored).unwrap());
+    plan.version.project.id = id.to_owned();
+    plan
+}
+
+#[test]
+fn an_announced_import_is_carried_out_once_or_fails() {
+    let host = Host::new();
+    let mut first = host.plan(&volume("db", "/db"));
+    first.version.project.id = "first".to_owned();
+    host.start(&first).unwrap();
+    let (update, successor) = (announced(&host, "first"), announced(&host, "second"));
+    let pending = |plan: &Plan| host.pending(&plan.version.project, "n1");
+    host.write("data/volumes/db/table", "of a snapshot");
+    assert!(matches!(pending(&update), Err(Error::ImportHasRival { is_update: true, .. })));
+    assert!(matches!(pending(&successor), Err(Error::ImportHasRival { is_update: false, .. })));
+
+    fs::remove_file(host.path("data/volumes/db/table")).unwrap();
+    host.write("old/table", "of the host");
+    let mut storage = host.open();
+    assert_eq!(storage.pending_imports(&update.version.project, "shop", "n1").unwrap().len(), 1);
+    storage.copy_in("volumes/db", &host.path("old")).unwrap();
+    assert_eq!(pending(&update).unwrap(), 1);
+    host.start(&update).unwrap();
+    assert_eq!(pending(&update).unwrap(), 0);
+    assert_eq!(host.read("data/volumes/db/table"), "of the host");
+}
+
+#[test]
+fn an_outdated_original_fills_new_data_only_by_choice() {
+    let host = Host::new();
+    let mut project = host.adoption().version.project;
+    project.as_compose = true;
+    let check =
+        |project: &Project| host.open().check_outdated_import(project, &Source::Volume("shop_db".to_owned()));
+    assert!(matches!(check(&project), Err(Error::NewerDataMissing(_))));
+    assert!(check(&Project { decision: Some(decision(Choice::Workload)), ..project.clone() }).is_ok());
+    // As after the restore of a snapshot that lacks this source.
+    host.start(&host.adoption()).unwrap();
+    assert!(check(&project).is_ok());
+}

@@ -134,7 +134,7 @@ fn a_path_of_the_host_with_files_is_replaced_only_by_its_own_copy() {
     for plan in [&relative, &with_volume(&host, "db"), &database(&host, "store", &[])] {
         assert!(is_refused(&host, plan) && is_refused(&host, &chosen(plan.clone(), Choice::Workload)));
     }
-    let import = Import { node: "n1".to_owned(), source: Source::Path(path), replaces: None };
+    let import = Import::new("n1".to_owned(), Source::Path(path));
     relative.version.project.imports.insert("project/db".to_owned(), import);
     assert!(!is_refused(&host, &relative));
     fs::remove_dir_all(host.path("shop/db")).unwrap();
@@ -224,7 +224,7 @@ fn a_path_that_release_0_3_had_from_the_host_never_starts_empty() {
     let mut plan = plan(version, &site(&host.path("data")));
     assert!(matches!(host.open().check_succession(&plan), Err(Error::HostPathNotCopied(_))));
     host.open().check_succession(&chosen(plan.clone(), Choice::Workload)).unwrap();
-    let import = Import { node: "n1".to_owned(), source: Source::Path("/srv/db".to_owned()), replaces: None };
+    let import = Import::new("n1".to_owned(), Source::Path("/srv/db".to_owned()));
     plan.version.project.imports.insert("host/srv/db".to_owned(), import);
     host.open().check_succession(&plan).unwrap();
 }

@@ -1,5 +1,11 @@
 //! One version of a project, as the cluster stores it in a secret. Every later release must read this format.
 
+mod paths;
+
+pub use paths::{
+    ANONYMOUS, HOST, Installation, Source, anonymous_path, is_within, normal_path, overlap, place_of,
+};
+
 use crate::{Error, image_reference, packing};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use cluster_core::ledger::{PinnedImage, WorkloadSpec};
@@ -7,18 +13,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt,
-    path::{Component, Path, PathBuf},
+    path::{Path, PathBuf},
 };
 
 /// The newest format, which only a project with `as_compose` has. Earlier releases would ignore its rules.
 pub const VERSION: u32 = 2;
 pub const FIRST_VERSION: u32 = 1;
-/// The directory in the data with the volumes that have no name.
-pub const ANONYMOUS: &str = "anonymous";
-
-/// The directory in the data with the absolute paths.
-pub const HOST: &str = "host";
 /// The key in a service's definition that changes when edits are carried over, so that the service is replaced.
 pub const EDITS_KEY: &str = "x-holdfast-edits";
 
@@ -278,32 +278,22 @@ pub struct Import {
     pub source: Source,
     /// A random id if the source is newer than what the data may have at this path. It is then copied in once more.
     pub replaces: Option<String>,
+    /// A random id if `apply` has said that the source is copied in, but couldn't see the data. A start fails if the data has
+    /// other files at this path.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub announced: Option<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Source {
-    Path(String),
-    /// A volume of the engine.
-    Volume(String),
-}
-
-impl Source {
-    /// The path, or the engine's name of the volume. Only a path begins with a slash.
+impl Import {
+    /// It is copied in only if no service has had its path.
     #[must_use]
-    pub fn name(&self) -> &str {
-        match self {
-            Self::Path(name) | Self::Volume(name) => name,
-        }
+    pub const fn new(node: String, source: Source) -> Self {
+        Self { node, source, replaces: None, announced: None }
     }
-}
 
-impl fmt::Display for Source {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Path(path) => f.write_str(path),
-            Self::Volume(name) => write!(f, "Docker's volume {name}"),
-        }
+    /// The ids that the data records once it has got the source.
+    pub fn ids(&self) -> impl Iterator<Item = String> {
+        self.replaces.clone().into_iter().chain(self.announced.clone())
     }
 }
 
@@ -341,6 +331,12 @@ impl Limits {
 }
 
 impl Mount {
+    /// A writable mount of the whole path.
+    #[must_use]
+    pub const fn new(kind: MountKind, path: String) -> Self {
+        Self { kind, path, subpath: None, read_only: false, selinux: None }
+    }
+
     /// Whether the service may write there, other than to a file of the version.
     #[must_use]
     pub const fn is_written(&self) -> bool {
@@ -494,73 +490,4 @@ pub(crate) fn decode_versioned<T: serde::de::DeserializeOwned>(
         return Err(unreadable("a newer release has written it; upgrade this host"));
     }
     serde_json::from_slice(bytes).map_err(damaged)
-}
-
-/// The path in the data of a volume without a name.
-#[must_use]
-pub fn anonymous_path(service: &str, target: &str) -> String {
-    let name = target.trim_matches('/').replace('%', "%25").replace('/', "%2F");
-    format!("{ANONYMOUS}/{service}/{name}")
-}
-
-/// The path in the data that has the content of `source`. A directory also has what is in it.
-#[must_use]
-pub fn place_of(sources: &BTreeMap<String, Source>, source: &Source) -> Option<String> {
-    let places = sources.iter().filter_map(|(path, known)| match (known, source) {
-        (Source::Path(outer), Source::Path(inner)) => {
-            Some((path, Path::new(inner).strip_prefix(outer).ok()?))
-        }
-        _ => (known == source).then_some((path, Path::new(""))),
-    });
-    let (path, rest) = places.min_by_key(|(_, rest)| rest.as_os_str().len())?;
-    Some(format!("{path}/{}", rest.display()).trim_end_matches('/').to_owned())
-}
-
-/// An absolute path without `.`, `..` and a slash at its end, as the engine mounts it.
-#[must_use]
-pub fn normal_path(path: &str) -> PathBuf {
-    let mut normal = PathBuf::new();
-    for part in Path::new(path).components() {
-        if part == Component::ParentDir {
-            normal.pop();
-        } else {
-            normal.push(part);
-        }
-    }
-    normal
-}
-
-/// Whether one of the paths is within the other.
-#[must_use]
-pub fn overlap(one: &str, other: &str) -> bool {
-    is_within(one, other) || is_within(other, one)
-}
-
-/// Whether `path` is `directory`, or lies below it.
-#[must_use]
-pub fn is_within(path: &str, directory: &str) -> bool {
-    Path::new(path).starts_with(directory)
-}
-
-/// Where the agent installs the files of a project.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct Installation(pub PathBuf);
-
-impl Installation {
-    #[must_use]
-    pub fn of(workload: &str) -> Self {
-        Self(PathBuf::from("/run/holdfast/compose").join(workload))
-    }
-
-    #[must_use]
-    pub fn project(&self) -> PathBuf {
-        self.0.join("project.json")
-    }
-
-    /// `path` is a key of `Project::files`.
-    #[must_use]
-    pub fn file(&self, path: &str) -> PathBuf {
-        self.0.join(path)
-    }
 }

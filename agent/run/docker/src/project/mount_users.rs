@@ -1,4 +1,4 @@
-//! Finds the running containers that may write a directory, which can't be copied or replaced then.
+//! Finds the running containers that mount a directory. One that they may write can't be copied or replaced.
 
 use crate::{container::WORKLOAD_LABEL, discard, error::Error};
 use bollard::{Docker, models::ContainerSummaryStateEnum};
@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-pub struct Writers(Vec<Mounted>);
+pub struct MountUsers(Vec<Mounted>);
 
 struct Mounted {
     source: PathBuf,
@@ -15,7 +15,7 @@ struct Mounted {
     is_writable: bool,
 }
 
-impl Writers {
+impl MountUsers {
     /// Leaves out the containers that Holdfast stops itself: those of the workload, and those with these ids.
     pub async fn find(docker: &Docker, workload: &str, stopped: &[&str]) -> Result<Self, Error> {
         use ContainerSummaryStateEnum::{PAUSED, RESTARTING, RUNNING};
@@ -39,7 +39,7 @@ impl Writers {
     }
 
     /// A container that mounts a directory above it, such as `/`, is usually a tool, and doesn't count.
-    pub fn of(&self, path: &Path) -> Option<String> {
+    pub fn writer_of(&self, path: &Path) -> Option<String> {
         self.within(path).find(|mounted| mounted.is_writable).map(|mounted| mounted.container.clone())
     }
 

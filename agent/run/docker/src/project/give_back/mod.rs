@@ -1,7 +1,9 @@
 //! Returns a project to Docker Compose on this host: copies its data into Compose's own volumes and directories.
 
+mod exchange;
+
 use super::{
-    caveats::Caveat, images, names, original, unused_sources::UnusedSources, volumes, writers::Writers,
+    caveats::Caveat, images, mount_users::MountUsers, names, original, unused_sources::UnusedSources, volumes,
 };
 use crate::{
     engine::{connect, find_socket},
@@ -10,35 +12,26 @@ use crate::{
 };
 use bollard::{Docker, query_parameters::TagImageOptions};
 use cluster_core::text::catalogue::relations;
+use exchange::{check_replaceable, definitions_of, keep_definitions, put_in_place, staging};
 use holdfast_compose::{
     Error as ProjectError,
     config::Request,
     program::{self, Program},
     project::{MountKind, Project, Source, VolumeOptions, anonymous_path},
-    storage::{Storage, is_empty, keep_aside, sync},
+    storage::{Storage, sync},
     translate::outside_sources,
 };
-use holdfast_mirror::{Context as _, Entry, marks, mirror};
+use holdfast_mirror::{Context as _, mirror};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,
     net::IpAddr,
-    os::unix::fs::{MetadataExt as _, chown},
     path::{Path, PathBuf},
     process::Command,
     time::Duration,
 };
 
 const COMPOSE_WITHIN: Duration = Duration::from_secs(900);
-/// A mount point can't be renamed, so its new and its former content get directories in it, whose names begin with this.
-const IN_MOUNT_POINT: &str = ".holdfast";
-
-const OVERRIDE_FILES: [&str; 4] = [
-    "compose.override.yaml",
-    "compose.override.yml",
-    "docker-compose.override.yaml",
-    "docker-compose.override.yml",
-];
 
 pub struct GiveBack {
     program: Program,
@@ -136,9 +129,9 @@ impl GiveBack {
         }
         // A directory comes before what is in it.
         let mut sources = BTreeMap::new();
-        let writers = Writers::find(docker, workload, &[]).await?;
+        let users = MountUsers::find(docker, workload, &[]).await?;
         for (destination, source) in found {
-            if let Some(container) = writers.of(&destination) {
+            if let Some(container) = users.writer_of(&destination) {
                 return Err(Error::PathInUse(container, destination));
             }
             if !sources.values().any(|outer: &PathBuf| source.starts_with(outer)) {
@@ -155,11 +148,11 @@ impl GiveBack {
         let mounts = created.iter().flat_map(|container| container.0.mounts.iter().flatten());
         let mounted = mounts.filter_map(|mount| mount.source.as_ref());
         let mounted = mounted.map(|source| holdfast_common::mounts::resolve(Path::new(source))).collect();
-        let unused = UnusedSources { project: &project, workload, data, mounted, writers: &writers };
+        let unused = UnusedSources { project: &project, workload, data, mounted, users: &users };
         let left_behind = unused.add_to(docker, &mut sources).await?;
         let services: BTreeSet<String> =
             created.iter().map(|container| container.service().to_owned()).collect();
-        let mut caveats = Caveat::of_destinations(docker, &project, data, &sources, &writers).await?;
+        let mut caveats = Caveat::of_destinations(docker, &project, data, &sources, &users).await?;
         caveats.extend(left_behind.into_iter().map(Caveat::LeftBehind));
         let old = earlier.iter().filter(|old| names::is_set_aside(old) && !services.contains(old.service()));
         caveats.extend(old.map(|old| Caveat::OldContainer(old.name().to_owned())));
@@ -193,22 +186,7 @@ impl GiveBack {
             keep_definitions(&self.definitions, destination)?;
         }
         for destination in self.sources.keys() {
-            // The operator's shell would follow the project's directory to its new name.
-            let is_project_directory = self.definitions.iter().any(|file| file.starts_with(destination));
-            if (is_mount_point(destination) || is_project_directory) && destination.is_dir() {
-                kept.extend(exchange_content(destination, &staging(destination))?);
-                marks::set_given_back(destination, &self.workload);
-                continue;
-            }
-            // Only an empty directory can be removed like this.
-            if fs::remove_dir(destination).is_err() && destination.exists() {
-                kept.push(keep_aside(destination)?);
-            }
-            marks::set_given_back(&staging(destination), &self.workload);
-            fs::rename(staging(destination), destination).at("rename", destination)?;
-            holdfast_common::files::sync_parent(destination)
-                .map_err(io::Error::other)
-                .at("sync", destination)?;
+            kept.extend(put_in_place(destination, &self.definitions, &self.workload)?);
         }
         let destinations = self.sources.iter().filter_map(|(destination, source)| {
             Some((source.strip_prefix(&self.data).ok()?.to_str()?.to_owned(), destination.clone()))
@@ -316,95 +294,6 @@ async fn run(mut command: Command, words: &[&str]) -> Result<(), Error> {
     Ok(program::run(command, words[0], b"", COMPOSE_WITHIN).await.map(drop)?)
 }
 
-/// Compose reads an override file and `.env` by itself, so these are listed even if they don't exist.
-fn definitions_of(request: &Request) -> Vec<PathBuf> {
-    let entries = fs::read_dir(request.directory()).into_iter().flatten().flatten();
-    let found = entries
-        .filter(|entry| marks::is_definition(&entry.file_name().to_string_lossy()))
-        .map(|entry| entry.path());
-    let implied = OVERRIDE_FILES.iter().chain(&[".env"]).map(|name| request.directory().join(name));
-    request.files.iter().chain(&request.env_files).cloned().chain(found).chain(implied).collect()
-}
-
-/// A project that mounts its own directory has its Compose files in the data, as they were at the adoption.
-fn keep_definitions(definitions: &[PathBuf], destination: &Path) -> Result<(), ProjectError> {
-    let staging = staging(destination);
-    for file in definitions.iter().filter(|file| *file != destination) {
-        let Ok(copy) = file.strip_prefix(destination).map(|rest| staging.join(rest)) else { continue };
-        let directory = copy.parent().unwrap_or(&staging);
-        // A service may have replaced a directory by a link.
-        let is_inside =
-            directory.ancestors().take_while(|above| *above != staging).all(|above| !above.is_symlink());
-        if is_inside && file.is_file() {
-            fs::create_dir_all(directory).at("create", directory)?;
-            mirror(file, &copy, &|| false)?;
-            sync(&copy)?;
-        } else if is_inside && copy.is_file() && OVERRIDE_FILES.iter().any(|name| copy.ends_with(name)) {
-            keep_aside(&copy)?;
-        }
-    }
-    Ok(())
-}
-
-/// A subvolume or a dataset counts, too.
-fn is_mount_point(path: &Path) -> bool {
-    let device = |path: &Path| fs::metadata(path).ok().map(|about| about.dev());
-    holdfast_common::mounts::is_mount_point(path).unwrap_or(false)
-        || (path.is_dir() && path.parent().and_then(device) != device(path))
-}
-
-fn check_replaceable(destination: &Path) -> Result<(), ProjectError> {
-    if is_mount_point(destination) && !destination.is_dir() {
-        return Ok(Err(io::Error::other("it is a mount point; unmount it")).at("replace", destination)?);
-    }
-    Ok(())
-}
-
-/// On the file system of the destination.
-fn staging(destination: &Path) -> PathBuf {
-    if is_mount_point(destination) {
-        staging_inside(destination)
-    } else {
-        destination.with_added_extension("holdfast-copy")
-    }
-}
-
-fn staging_inside(mount_point: &Path) -> PathBuf {
-    mount_point.join(format!("{IN_MOUNT_POINT}-copy"))
-}
-
-/// Replaces the entries of a directory by those of its staged copy. Returns where the former ones are, if it had any.
-fn exchange_content(directory: &Path, staged: &Path) -> Result<Option<PathBuf>, ProjectError> {
-    let is_inside = staged.starts_with(directory);
-    let move_entries = |from: &Path, to: &Path| -> Result<(), ProjectError> {
-        for name in Entry::existing(from)?.names()? {
-            // Earlier give-backs have kept these, and an adoption may have copied them in.
-            if !is_inside || !name.to_string_lossy().starts_with(IN_MOUNT_POINT) {
-                fs::rename(from.join(&name), to.join(&name)).at("rename", &from.join(&name))?;
-            }
-        }
-        Ok(())
-    };
-    let former =
-        if is_inside { directory.join(IN_MOUNT_POINT) } else { directory.with_added_extension("holdfast") };
-    fs::create_dir_all(&former).at("create", &former)?;
-    // An interrupted give-back has left its files here.
-    if !is_empty(&former)? {
-        keep_aside(&former)?;
-        fs::create_dir(&former).at("create", &former)?;
-    }
-    move_entries(directory, &former)?;
-    let kept = if fs::remove_dir(&former).is_ok() { None } else { Some(keep_aside(&former)?) };
-    move_entries(staged, directory)?;
-    let about = fs::metadata(staged).at("read", staged)?;
-    chown(directory, Some(about.uid()), Some(about.gid()))
-        .and_then(|()| fs::set_permissions(directory, about.permissions()))
-        .at("set the owner and mode of", directory)?;
-    fs::remove_dir_all(staged).at("remove", staged)?;
-    sync(directory)?;
-    Ok(kept)
-}
-
 /// The container couldn't start once the workload's addresses are gone.
 fn check_ports(container: &original::Original, addresses: &[IpAddr]) -> Result<(), Error> {
     let ports = container.0.host_config.iter().flat_map(|host| host.port_bindings.iter().flatten());
@@ -425,13 +314,7 @@ mod tests {
     fn all_data_needs_a_destination() {
         let data = tempfile::tempdir().unwrap();
         fs::create_dir(data.path().join("db")).unwrap();
-        let mount = Mount {
-            kind: MountKind::Volume,
-            path: "db".into(),
-            subpath: None,
-            read_only: false,
-            selinux: None,
-        };
+        let mount = Mount::new(MountKind::Volume, "db".into());
         let service = Service { replicas: 1, mounts: [("/db".into(), mount)].into(), ..Service::default() };
         let project = Project { services: [("app".into(), service)].into(), ..Project::default() };
         let check = |path| {
@@ -441,53 +324,5 @@ mod tests {
         assert!(matches!(check("other"), Err(Error::NoDestination { .. })));
         fs::create_dir_all(data.path().join(anonymous_path("app", "/cache"))).unwrap();
         assert!(matches!(check("db"), Err(Error::NoDestination { .. })));
-    }
-
-    #[test]
-    fn the_content_of_a_mount_point_is_exchanged_and_kept() {
-        let disk = tempfile::tempdir().unwrap();
-        let (disk, staged) = (disk.path(), staging_inside(disk.path()));
-        fs::write(disk.join("table"), "1").unwrap();
-        for (number, text) in [(1, "2"), (2, "3")] {
-            fs::create_dir(&staged).unwrap();
-            fs::write(staged.join("table"), text).unwrap();
-            let kept = exchange_content(disk, &staged).unwrap().unwrap();
-            assert_eq!(fs::read_to_string(disk.join("table")).unwrap(), text);
-            assert_eq!(fs::read_to_string(kept.join("table")).unwrap(), number.to_string());
-            assert_eq!(fs::read_dir(disk).unwrap().count(), number + 1);
-        }
-    }
-
-    #[test]
-    fn a_project_directory_stays_the_same_directory() {
-        let place = tempfile::tempdir().unwrap();
-        let project = place.path().join("bot");
-        for (directory, text) in [(&project, "old"), (&staging(&project), "new")] {
-            fs::create_dir(directory).unwrap();
-            fs::write(directory.join(".holdfast.toml"), text).unwrap();
-        }
-        let inode = fs::metadata(&project).unwrap().ino();
-        let kept = exchange_content(&project, &staging(&project)).unwrap().unwrap();
-        let read = |directory: &PathBuf| fs::read_to_string(directory.join(".holdfast.toml")).unwrap();
-        assert_eq!([&project, &kept].map(read), ["new", "old"]);
-        assert!(fs::metadata(&project).unwrap().ino() == inode && !kept.starts_with(&project));
-    }
-
-    #[test]
-    fn the_present_compose_file_replaces_that_of_the_adoption() {
-        let place = tempfile::tempdir().unwrap();
-        let project = place.path().join("bot");
-        let names = ["compose.yaml", "compose.override.yaml", "notes"];
-        for (directory, text) in [(&project, "present"), (&staging(&project), "of the adoption")] {
-            fs::create_dir(directory).unwrap();
-            names.iter().for_each(|name| fs::write(directory.join(name), text).unwrap());
-        }
-        let deleted = staging(&project).join("compose.override.yml");
-        fs::write(&deleted, "of the adoption").unwrap();
-        let request = Request { files: vec![project.join("compose.yaml")], ..Request::default() };
-        keep_definitions(&definitions_of(&request), &project).unwrap();
-        let read = |name| fs::read_to_string(staging(&project).join(name)).unwrap();
-        assert_eq!(names.map(read), ["present", "present", "of the adoption"]);
-        assert!(!deleted.exists());
     }
 }

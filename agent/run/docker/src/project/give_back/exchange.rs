@@ -1,0 +1,188 @@
+//! Puts a copy of the data in the place of a volume or directory of this host, and keeps what was there. Blocks.
+
+use holdfast_compose::{
+    Error as ProjectError,
+    config::Request,
+    storage::{is_empty, keep_aside, sync},
+};
+use holdfast_mirror::{Context as _, Entry, marks, mirror};
+use std::{
+    fs, io,
+    os::unix::fs::{MetadataExt as _, chown},
+    path::{Path, PathBuf},
+};
+
+/// A mount point can't be renamed, so its new and its former content get directories in it, whose names begin with this.
+const IN_MOUNT_POINT: &str = ".holdfast";
+
+const OVERRIDE_FILES: [&str; 4] = [
+    "compose.override.yaml",
+    "compose.override.yml",
+    "docker-compose.override.yaml",
+    "docker-compose.override.yml",
+];
+
+/// Replaces `destination` by its staged copy, and marks that. Returns where the former files are, if it had any.
+pub fn put_in_place(
+    destination: &Path,
+    definitions: &[PathBuf],
+    workload: &str,
+) -> Result<Option<PathBuf>, ProjectError> {
+    let staged = staging(destination);
+    // The operator's shell would follow the project's directory to its new name.
+    let is_project_directory = definitions.iter().any(|file| file.starts_with(destination));
+    if (is_mount_point(destination) || is_project_directory) && destination.is_dir() {
+        let kept = exchange_content(destination, &staged)?;
+        marks::set_given_back(destination, workload);
+        return Ok(kept);
+    }
+    // Only an empty directory can be removed like this.
+    let has_files = fs::remove_dir(destination).is_err() && destination.exists();
+    let kept = has_files.then(|| keep_aside(destination)).transpose()?;
+    marks::set_given_back(&staged, workload);
+    fs::rename(staged, destination).at("rename", destination)?;
+    holdfast_common::files::sync_parent(destination).map_err(io::Error::other).at("sync", destination)?;
+    Ok(kept)
+}
+
+/// Compose reads an override file and `.env` by itself, so these are listed even if they don't exist.
+pub fn definitions_of(request: &Request) -> Vec<PathBuf> {
+    let entries = fs::read_dir(request.directory()).into_iter().flatten().flatten();
+    let found = entries
+        .filter(|entry| marks::is_definition(&entry.file_name().to_string_lossy()))
+        .map(|entry| entry.path());
+    let implied = OVERRIDE_FILES.iter().chain(&[".env"]).map(|name| request.directory().join(name));
+    request.files.iter().chain(&request.env_files).cloned().chain(found).chain(implied).collect()
+}
+
+/// A project that mounts its own directory has its Compose files in the data, as they were at the adoption.
+pub fn keep_definitions(definitions: &[PathBuf], destination: &Path) -> Result<(), ProjectError> {
+    let staging = staging(destination);
+    for file in definitions.iter().filter(|file| *file != destination) {
+        let Ok(copy) = file.strip_prefix(destination).map(|rest| staging.join(rest)) else { continue };
+        let directory = copy.parent().unwrap_or(&staging);
+        // A service may have replaced a directory by a link.
+        let is_inside =
+            directory.ancestors().take_while(|above| *above != staging).all(|above| !above.is_symlink());
+        if is_inside && file.is_file() {
+            fs::create_dir_all(directory).at("create", directory)?;
+            mirror(file, &copy, &|| false)?;
+            sync(&copy)?;
+        } else if is_inside && copy.is_file() && OVERRIDE_FILES.iter().any(|name| copy.ends_with(name)) {
+            keep_aside(&copy)?;
+        }
+    }
+    Ok(())
+}
+
+/// A subvolume or a dataset counts, too.
+fn is_mount_point(path: &Path) -> bool {
+    let device = |path: &Path| fs::metadata(path).ok().map(|about| about.dev());
+    holdfast_common::mounts::is_mount_point(path).unwrap_or(false)
+        || (path.is_dir() && path.parent().and_then(device) != device(path))
+}
+
+pub fn check_replaceable(destination: &Path) -> Result<(), ProjectError> {
+    if is_mount_point(destination) && !destination.is_dir() {
+        return Ok(Err(io::Error::other("it is a mount point; unmount it")).at("replace", destination)?);
+    }
+    Ok(())
+}
+
+/// On the file system of the destination.
+pub fn staging(destination: &Path) -> PathBuf {
+    if is_mount_point(destination) {
+        staging_inside(destination)
+    } else {
+        destination.with_added_extension("holdfast-copy")
+    }
+}
+
+fn staging_inside(mount_point: &Path) -> PathBuf {
+    mount_point.join(format!("{IN_MOUNT_POINT}-copy"))
+}
+
+/// Replaces the entries of a directory by those of its staged copy. Returns where the former ones are, if it had any.
+fn exchange_content(directory: &Path, staged: &Path) -> Result<Option<PathBuf>, ProjectError> {
+    let is_inside = staged.starts_with(directory);
+    let move_entries = |from: &Path, to: &Path| -> Result<(), ProjectError> {
+        for name in Entry::existing(from)?.names()? {
+            // Earlier give-backs have kept these, and an adoption may have copied them in.
+            if !is_inside || !name.to_string_lossy().starts_with(IN_MOUNT_POINT) {
+                fs::rename(from.join(&name), to.join(&name)).at("rename", &from.join(&name))?;
+            }
+        }
+        Ok(())
+    };
+    let former =
+        if is_inside { directory.join(IN_MOUNT_POINT) } else { directory.with_added_extension("holdfast") };
+    fs::create_dir_all(&former).at("create", &former)?;
+    // An interrupted give-back has left its files here.
+    if !is_empty(&former)? {
+        keep_aside(&former)?;
+        fs::create_dir(&former).at("create", &former)?;
+    }
+    move_entries(directory, &former)?;
+    let kept = if fs::remove_dir(&former).is_ok() { None } else { Some(keep_aside(&former)?) };
+    move_entries(staged, directory)?;
+    let about = fs::metadata(staged).at("read", staged)?;
+    chown(directory, Some(about.uid()), Some(about.gid()))
+        .and_then(|()| fs::set_permissions(directory, about.permissions()))
+        .at("set the owner and mode of", directory)?;
+    fs::remove_dir_all(staged).at("remove", staged)?;
+    sync(directory)?;
+    Ok(kept)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_content_of_a_mount_point_is_exchanged_and_kept() {
+        let disk = tempfile::tempdir().unwrap();
+        let (disk, staged) = (disk.path(), staging_inside(disk.path()));
+        fs::write(disk.join("table"), "1").unwrap();
+        for (number, text) in [(1, "2"), (2, "3")] {
+            fs::create_dir(&staged).unwrap();
+            fs::write(staged.join("table"), text).unwrap();
+            let kept = exchange_content(disk, &staged).unwrap().unwrap();
+            assert_eq!(fs::read_to_string(disk.join("table")).unwrap(), text);
+            assert_eq!(fs::read_to_string(kept.join("table")).unwrap(), number.to_string());
+            assert_eq!(fs::read_dir(disk).unwrap().count(), number + 1);
+        }
+    }
+
+    #[test]
+    fn a_project_directory_stays_the_same_directory() {
+        let place = tempfile::tempdir().unwrap();
+        let project = place.path().join("bot");
+        for (directory, text) in [(&project, "old"), (&staging(&project), "new")] {
+            fs::create_dir(directory).unwrap();
+            fs::write(directory.join(".holdfast.toml"), text).unwrap();
+        }
+        let inode = fs::metadata(&project).unwrap().ino();
+        let kept = exchange_content(&project, &staging(&project)).unwrap().unwrap();
+        let read = |directory: &PathBuf| fs::read_to_string(directory.join(".holdfast.toml")).unwrap();
+        assert_eq!([&project, &kept].map(read), ["new", "old"]);
+        assert!(fs::metadata(&project).unwrap().ino() == inode && !kept.starts_with(&project));
+    }
+
+    #[test]
+    fn the_present_compose_file_replaces_that_of_the_adoption() {
+        let place = tempfile::tempdir().unwrap();
+        let project = place.path().join("bot");
+        let names = ["compose.yaml", "compose.override.yaml", "notes"];
+        for (directory, text) in [(&project, "present"), (&staging(&project), "of the adoption")] {
+            fs::create_dir(directory).unwrap();
+            names.iter().for_each(|name| fs::write(directory.join(name), text).unwrap());
+        }
+        let deleted = staging(&project).join("compose.override.yml");
+        fs::write(&deleted, "of the adoption").unwrap();
+        let request = Request { files: vec![project.join("compose.yaml")], ..Request::default() };
+        keep_definitions(&definitions_of(&request), &project).unwrap();
+        let read = |name| fs::read_to_string(staging(&project).join(name)).unwrap();
+        assert_eq!(names.map(read), ["present", "present", "of the adoption"]);
+        assert!(!deleted.exists());
+    }
+}
