@@ -120,7 +120,7 @@ pub fn plan(
             }
         }
     }
-    translation.notes.extend(report.lines());
+    translation.notes.extend(report.lines(target));
     if target.earlier.is_none() && translation.project.imports.is_empty() && !is_adopted {
         // Only the cluster knows which data the project had under another name, or in the place of a host's mount.
         let project = &translation.project;
@@ -223,7 +223,7 @@ impl Report {
         }
     }
 
-    fn lines(self) -> Vec<String> {
+    fn lines(self, target: &Target<'_>) -> Vec<String> {
         let mut lines = Vec::new();
         for (node, (sources, bytes)) in self.copied {
             let is = listing::choose(sources.len(), "is", "are");
@@ -236,9 +236,14 @@ impl Report {
         if !self.older.is_empty() {
             let was = listing::choose(self.older.len(), "was", "were");
             let sources = listing::first(&self.older);
-            lines.push(format!(
-                "{sources} {was} copied in before, so the workload continues with its own, newer data"
-            ));
+            lines.push(match target.earlier.is_some() || target.image.is_some() {
+                true => format!("{sources} {was} copied in before, so the workload continues with its own, newer data"),
+                false => format!(
+                    "warning: {sources} {was} copied in before, but no host has the newer data, so the workload can start \
+                     only from a snapshot. If it was given back, delete it, and apply it on that host; to use the outdated \
+                     files, delete it, and apply it with --replace-data"
+                ),
+            });
         }
         if !self.rejected.is_empty() {
             let is = listing::choose(self.rejected.len(), "is", "are");
