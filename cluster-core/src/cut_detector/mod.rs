@@ -309,9 +309,8 @@ impl CutDetector {
         vote_counts: &BTreeMap<NodeId, VoteCount>,
         effects: &mut Vec<Effect>,
     ) {
-        let mut named: BTreeSet<NodeId> =
+        let named: BTreeSet<NodeId> =
             self.suspicions.keys().chain(self.agents_down.keys()).copied().collect();
-        named.remove(&self.me);
         for node in named {
             let vote_count = vote_counts.get(&node);
             if self.roster.get(node).is_some() && self.must_announce_agent(at, node, vote_count) {
@@ -330,7 +329,12 @@ impl CutDetector {
         let suspicion = self.suspicions.entry(node).or_default();
         let uncertain =
             suspicion.agent == AgentState::Up && (!settled || vote_count.is_some_and(VoteCount::is_troubled));
-        if uncertain || suspicion.agent == self.agents_down.get(&node).copied().unwrap_or_default() {
+        // A leader never calls its own agent down, but it takes back what an earlier leader has said of it.
+        let accuses_itself = node == self.me && suspicion.agent != AgentState::Up;
+        if uncertain
+            || accuses_itself
+            || suspicion.agent == self.agents_down.get(&node).copied().unwrap_or_default()
+        {
             suspicion.said = None;
             return false;
         }

@@ -133,6 +133,19 @@ fn a_new_leader_takes_back_an_outdated_agent_state() {
 }
 
 #[test]
+fn a_leader_takes_back_that_its_own_agent_is_stalled_and_never_says_so() {
+    check(
+        5,
+        "0 ledger 60000 n1=stalled
+         1000 lead
+         2600 => agent of n1 up
+         2650 ledger 60000
+         3000 n2-n4: n1 agent-stalled
+         9000 until",
+    );
+}
+
+#[test]
 fn a_returned_node_has_a_new_agent() {
     check(
         5,
