@@ -120,8 +120,9 @@ impl World {
     fn final_verdict(&mut self) -> Result<(), Violation> {
         let closed_by = self.long_lease_expired_at.map(|at| at + RECORD_CLOSED_WITHIN);
         if let Some(closed_by) = closed_by.filter(|at| *at > self.now) {
+            self.let_last_entry_spread();
             self.verdict(&self.instances_with_long_lease())?;
-            self.run_until(closed_by);
+            self.run_until(closed_by.max(self.now));
         }
         self.let_last_entry_spread();
         self.violation.clone().map_or_else(|| self.verdict(&[]), Err)
