@@ -234,6 +234,9 @@ pub struct Instance {
     /// A node has given up the last order to restore a snapshot, so the instance has the data from before that order.
     #[prost(bool, tag = "32")]
     pub restore_failed: bool,
+    /// A restore of a snapshot was ordered, and no instance has started with that data yet.
+    #[prost(bool, tag = "33")]
+    pub awaits_restore: bool,
 }
 /// One container of a Compose project.
 #[derive(Clone, PartialEq, ::prost::Message)]

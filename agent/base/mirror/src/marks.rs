@@ -91,7 +91,9 @@ pub fn survey(source: &Path, found: &mut FoundDirectory) -> Result<(), Error> {
     let top = Entry::existing(&source.canonicalize().at("read", source)?)?;
     let baseline_ns = copied_at_ns(source);
     if top.metadata.is_dir() {
-        return count_new_files(&top, baseline_ns, &is_definition, found).map(drop);
+        let is_project = top.names()?.iter().any(|name| is_compose_file(&name.to_string_lossy()));
+        return count_new_files(&top, baseline_ns, &|name| is_project && is_definition(name), found)
+            .map(drop);
     }
     add_to_summary(&mut found.summary, &top.metadata);
     if modified_ns(&top.metadata) > baseline_ns {
@@ -104,8 +106,14 @@ pub fn survey(source: &Path, found: &mut FoundDirectory) -> Result<(), Error> {
 /// A project may mount its own directory, where people continue to edit these files.
 #[must_use]
 pub fn is_definition(name: &str) -> bool {
-    let is_compose_file = name.contains("compose") && [".yaml", ".yml"].iter().any(|end| name.ends_with(end));
-    !name.contains('/') && (is_compose_file || name == ".env")
+    is_compose_file(name) || name == ".env"
+}
+
+/// `name` is relative to a source. Unlike `.env`, such a file isn't read by the services.
+#[must_use]
+pub fn is_compose_file(name: &str) -> bool {
+    let is_yaml = [".yaml", ".yml"].iter().any(|end| name.ends_with(end));
+    is_yaml && !name.contains('/') && name.split(['.', '-', '_']).any(|word| word == "compose")
 }
 
 /// Returns the time of the last change of a file. Unlike the time of a modification, no program can set it back.

@@ -29,8 +29,8 @@ templates! {
         host"
     6319 DATA_ELSEWHERE "{0} is on {1}, and must be copied in there; run `holdfast workload migrate {2} --to \
         {1}`"
-    6320 SOURCE_MISSING "{0} had files when the project was applied, but is gone; restore it, or delete the \
-        workload and apply it again"
+    6320 SOURCE_MISSING "{0} had files when the project was applied, but is gone; restore it, roll back to a \
+        version without it, or delete the workload and apply it again"
     6321 TARGET_FILLED "{0} can't be copied in, because {1} already has files; merge them by hand, and \
         rename {0}"
     6322 ORIGINAL_RUNS "the project {0} also runs without Holdfast, with other data; to continue with \

@@ -19,7 +19,11 @@ impl ApiView<'_> {
         slot: Option<&Slot>,
     ) -> v1::Instance {
         let Some(slot) = slot else { return shown };
-        let shown = v1::Instance { restore_failed: slot.restore_failed, ..shown };
+        let shown = v1::Instance {
+            restore_failed: slot.restore_failed,
+            awaits_restore: slot.restoring.is_some(),
+            ..shown
+        };
         let (name, index) = (&workload.spec.name, shown.index);
         let newest_data = slot.data.as_ref().filter(|newest| !newest.saved).map(|newest| {
             let waits = why_it_waits(self.ledger, workload, slot);

@@ -238,6 +238,11 @@ async fn delete(
             "holdfast: data that {name} left behind is kept, and is listed again if it is applied again"
         );
     }
+    if known.instances.iter().any(|instance| instance.awaits_restore) {
+        eprintln!(
+            "holdfast: warning: the ordered restore of {name} is cancelled, so its data is still that from before"
+        );
+    }
     if known.volume.is_some() {
         eprintln!(
             "holdfast: the data directory of {name} is unmounted. Its data is kept, and is used again if it is applied \

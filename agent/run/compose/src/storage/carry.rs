@@ -91,7 +91,7 @@ impl Storage {
         }
     }
 
-    fn pending_edits<'p>(&self, project: &'p Project) -> Vec<(&'p String, &'p EditedOriginal)> {
+    pub(super) fn pending_edits<'p>(&self, project: &'p Project) -> Vec<(&'p String, &'p EditedOriginal)> {
         let is_pending = |(path, order): &(&String, &EditedOriginal)| {
             !self.record.replaced.contains(&order.id)
                 && self.record.carried.get(*path).is_none_or(|carried| carried.order != **order)

@@ -2,10 +2,10 @@
 
 use crate::{
     plan::Plan,
-    project::{MountKind, Project, Source, place_of},
+    project::{ANONYMOUS, MountKind, Project, Source, is_within, place_of},
 };
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LastUse {
@@ -72,6 +72,19 @@ impl LastUse {
         }
         found.mounts.sort_by(|one, other| one.path.cmp(&other.path));
         found
+    }
+
+    /// Whether the project has the same services, and these write the same paths. It doesn't list the volumes of images.
+    pub fn has_mounts_of(&self, project: &Project) -> bool {
+        let mut written = BTreeSet::new();
+        for (name, service) in &project.services {
+            let mounts = service.mounts.iter().filter(|(_, mount)| mount.is_written());
+            written.extend(mounts.map(|(target, mount)| (name, target, &mount.path)));
+        }
+        let used: BTreeSet<_> =
+            self.mounts.iter().map(|mount| (&mount.service, &mount.target, &mount.path)).collect();
+        self.images.keys().eq(project.services.keys())
+            && written.symmetric_difference(&used).all(|(_, _, path)| is_within(path, ANONYMOUS))
     }
 
     /// The services that may continue the one that had this mount.

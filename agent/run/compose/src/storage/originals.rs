@@ -73,7 +73,7 @@ impl Original {
             let is_file = entry.metadata.is_file() || entry.metadata.is_symlink();
             if let Some(live) = live.filter(|_| entry.metadata.is_dir() && is_modified) {
                 edits.removed.extend(self.removed_from(entry, path, live)?);
-            } else if is_file && is_changed && !marks::is_definition(&path.to_string_lossy()) {
+            } else if is_file && is_changed && !marks::is_compose_file(&path.to_string_lossy()) {
                 let counterpart = live.map_or(Ok(Counterpart::Missing), |live| counterpart(live, path))?;
                 self.compare(entry, path, &counterpart, &mut edits)?;
             }

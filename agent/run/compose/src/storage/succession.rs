@@ -34,6 +34,18 @@ impl Storage {
         self.moves_for(plan)?.iter().try_for_each(|step| self.move_data(step, &plan.version.project))
     }
 
+    /// Whether the next start would move data, copy a source in, or carry edits over.
+    #[must_use]
+    pub fn awaits_start(&self, project: &Project) -> bool {
+        if matches!(self.record.adoption, Adoption::GivenBack { .. }) {
+            return false;
+        }
+        let mut imports = project.imports.iter();
+        imports.any(|(path, import)| self.replaces(import) || !self.was_used(path))
+            || !self.pending_edits(project).is_empty()
+            || !(self.record.last_use.is_unknown() || self.record.last_use.has_mounts_of(project))
+    }
+
     /// Called before the containers of the plan start. An update that exchanges data as the operator has chosen can still be
     /// rolled back, until it is confirmed.
     pub(super) fn begin_use(&mut self, plan: &Plan) {
@@ -67,15 +79,17 @@ impl Storage {
         let choice = self.valid_choice(project);
         let is_given_back = matches!(self.record.adoption, Adoption::GivenBack { .. });
         let mut moves: Vec<Move> = Vec::new();
-        if choice == Choice::Host || (is_given_back && choice.is_open()) {
+        // In an update, `--replace-data` accepts each exchange, but the data of other mounts still follows its service.
+        let is_accepted = choice == Choice::Host;
+        if (is_accepted && last_use.id != project.id) || (is_given_back && choice != Choice::Workload) {
             return Ok(moves);
         }
-        self.check_former_loans(project)?;
+        if !is_accepted {
+            self.check_former_loans(project)?;
+            last_use.host_mounts.iter().try_for_each(|former| self.check_host_path(former, plan))?;
+        }
         if last_use.is_unknown() && choice.is_open() {
             self.check_paths_of_first_release(project)?;
-        }
-        for former in &last_use.host_mounts {
-            self.check_host_path(former, plan)?;
         }
         for former in &last_use.mounts {
             let is_former = |path: &String| overlap(path, &former.path);
@@ -94,6 +108,7 @@ impl Storage {
                 Some(earlier)
                     if choice == Choice::Workload && last_use.id == project.id && self.has_data(&earlier) => {
                 }
+                _ if is_accepted => {}
                 None if last_use.is_restored && !project.loans.is_empty() => {}
                 Some(_) | None => self.check_not_covered(former, plan)?,
             }
@@ -116,8 +131,13 @@ impl Storage {
         let is_update = last_use.id == project.id;
         let is_anonymous = is_within(&former.path, ANONYMOUS) || is_within(to, ANONYMOUS);
         // If `to` was used but has no data, its data was moved away earlier, and may move back.
-        let follows = is_anonymous || self.was_used(to) || self.valid_choice(project) == Choice::Workload;
-        let awaits_import = project.imports.keys().any(|path| overlap(path, to) && !self.was_used(path));
+        let follows = match self.valid_choice(project) {
+            Choice::Newest => is_anonymous || self.was_used(to),
+            Choice::Host => is_anonymous,
+            Choice::Workload => true,
+        };
+        let mut imports = project.imports.iter().filter(|(path, _)| overlap(path, to));
+        let awaits_import = imports.any(|(path, import)| self.replaces(import) || !self.was_used(path));
         !self.has_data(to) && (!is_update || (follows && !awaits_import))
     }
 

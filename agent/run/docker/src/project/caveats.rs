@@ -14,7 +14,9 @@ use std::{
 
 pub enum Caveat {
     /// A source of an earlier version whose newest files stay in the workload's data.
-    LeftBehind(Source),
+    LeftBehind(String),
+    /// The copy of a file that a service has written, and that Compose reads.
+    WrittenDefinition(PathBuf),
     WrittenOriginal(PathBuf),
     /// The files of the give-back name another source than those that were applied.
     OtherDestination {
@@ -71,8 +73,14 @@ impl fmt::Display for Caveat {
         match self {
             Self::LeftBehind(source) => write!(
                 f,
-                "{source} isn't given back as a whole, because no service mounts it. Its newest files stay in the workload's \
-                 data; to get them, apply the project with that mount"
+                "{source} isn't given back as a whole, because no service mounts it. Its newest files are only in the \
+                 workload's data; copy them from there before you delete the workload, or keep its images"
+            ),
+            Self::WrittenDefinition(copy) => write!(
+                f,
+                "a service has written a file that Compose reads. That file stays as it is on this host, and the service's \
+                 version is {}",
+                copy.display()
             ),
             Self::WrittenOriginal(original) => write!(
                 f,
@@ -95,7 +103,7 @@ impl fmt::Display for Caveat {
             }
             Self::OldContainer(name) => write!(
                 f,
-                "the container {name} is of a service that these files don't have, and has no network; remove it before you \
+                "the container {name} is of a service that these files don't run, and has no network; remove it before you \
                  add that service again"
             ),
         }

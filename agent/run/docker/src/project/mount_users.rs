@@ -7,6 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+#[derive(Default)]
 pub struct MountUsers(Vec<Mounted>);
 
 struct Mounted {

@@ -6,12 +6,13 @@ use crate::error::{Error, has_status};
 use bollard::Docker;
 use cluster_core::ledger::FoundDirectory;
 use holdfast_compose::{
-    project::{Project, Source},
+    project::{ANONYMOUS, Project, Source},
     storage::is_empty,
 };
 use holdfast_mirror::marks;
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fs, io,
     path::{Path, PathBuf},
 };
 
@@ -54,6 +55,22 @@ impl UnusedSources<'_> {
         Ok(left)
     }
 
+    /// Describes the anonymous volumes with files that `sources` doesn't have.
+    pub fn anonymous_volumes(&self, sources: &BTreeMap<PathBuf, PathBuf>) -> Result<Vec<String>, Error> {
+        let mut left = Vec::new();
+        for service in entries_of(&self.data.join(ANONYMOUS))? {
+            for volume in entries_of(&service)? {
+                let is_kept_copy =
+                    volume.extension().is_some_and(|end| end.to_string_lossy().starts_with("kept-"));
+                if !is_kept_copy && !is_empty(&volume)? && !sources.values().any(|given| *given == volume) {
+                    let service = service.file_name().unwrap_or_default().display();
+                    left.push(format!("an anonymous volume of service {service} ({})", volume.display()));
+                }
+            }
+        }
+        Ok(left)
+    }
+
     /// Any other directory may belong to something else by now.
     fn may_replace(&self, destination: &Path) -> bool {
         let mut found = FoundDirectory::default();
@@ -65,6 +82,13 @@ impl UnusedSources<'_> {
     }
 }
 
+fn entries_of(directory: &Path) -> io::Result<BTreeSet<PathBuf>> {
+    if !directory.is_dir() {
+        return Ok(BTreeSet::new());
+    }
+    fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect()
+}
+
 pub async fn directory_of(docker: &Docker, source: &Source) -> Result<Option<PathBuf>, Error> {
     let directory = match source {
         Source::Path(path) => Some(path.into()),
@@ -74,4 +98,27 @@ pub async fn directory_of(docker: &Docker, source: &Source) -> Result<Option<Pat
         },
     };
     Ok(directory.map(|directory: PathBuf| holdfast_common::mounts::resolve(&directory)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_anonymous_volume_with_files_is_given_back_or_named() {
+        let data = tempfile::tempdir().unwrap();
+        let volume = |name: &str| data.path().join(ANONYMOUS).join(name);
+        for name in ["app/data", "app/data.kept-1", "parked/data"] {
+            fs::create_dir_all(volume(name).join("table")).unwrap();
+        }
+        fs::create_dir_all(volume("parked/empty")).unwrap();
+        let (project, users) = (&Project::default(), &MountUsers::default());
+        let unused =
+            UnusedSources { project, workload: "shop", data: data.path(), mounted: BTreeSet::new(), users };
+        let left = unused.anonymous_volumes(&[("/srv/app".into(), volume("app/data"))].into()).unwrap();
+        assert_eq!(
+            left,
+            [format!("an anonymous volume of service parked ({})", volume("parked/data").display())]
+        );
+    }
 }

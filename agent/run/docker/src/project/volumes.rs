@@ -36,6 +36,11 @@ pub async fn provide(docker: &Docker, name: &str, options: &VolumeOptions) -> Re
     }
 }
 
+/// Whether the engine has chosen this name.
+pub fn is_anonymous(name: &str) -> bool {
+    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

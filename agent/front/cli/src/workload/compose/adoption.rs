@@ -80,12 +80,10 @@ impl Site {
 
     /// The anonymous volumes of services that an update adds, and that Compose has run before.
     pub fn volumes_of_new_services(&self, translation: &Translation, earlier: Option<&Project>) -> Sources {
-        let Some(earlier) = earlier.filter(|_| self.is_source && translation.project.as_compose) else {
-            return Sources::new();
-        };
-        let mut containers = self.containers.clone();
-        containers.retain(|container| !earlier.services.contains_key(&container.service));
-        sources::anonymous_volumes(translation, &containers)
+        let earlier = earlier.filter(|_| self.is_source);
+        earlier
+            .map(|earlier| sources::of_new_services(translation, earlier, &self.containers))
+            .unwrap_or_default()
     }
 
     /// This node, if its data is meant.
@@ -96,7 +94,9 @@ impl Site {
     /// This node, if it has containers of the project that aren't the workload's original.
     pub fn node_of_other_installation(&self, earlier: &Project) -> Option<&str> {
         let is_original = earlier.original.as_ref().is_some_and(|original| original.node == self.node);
-        (self.is_source && self.has_containers() && !is_original).then_some(&self.node)
+        // People try a new service with Compose before they apply it.
+        let has_services = self.containers.iter().any(|one| earlier.services.contains_key(&one.service));
+        (self.is_source && has_services && !is_original).then_some(&self.node)
     }
 
     pub async fn examine(

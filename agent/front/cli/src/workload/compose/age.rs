@@ -65,17 +65,17 @@ pub fn age(
     found: &ExamineProjectResponse,
 ) -> Result<Age, String> {
     let name = target.workload;
-    check_available(existing, target, &found.node)?;
     // An update that has failed may have copied it in, and the earlier version hasn't run since.
     let is_superseded = existing.copied_to.as_deref() == Some(name) && existing.new_files == 0;
-    // Another change may need the flag, which mustn't revert a service that is switched on again.
+    // A service that is switched on again continues with its data, also if another change needs `--replace-data`.
     let is_resumed = is_superseded
         && target.earlier.is_some()
         && !target.mounts_from_host(source)
         && !target.exchanged.contains(source);
-    if is_resumed && target.choice == Choice::Host {
+    if is_resumed && existing.writer.is_none() {
         return Ok(Age::Older);
     }
+    check_available(existing, target, &found.node)?;
     if target.choice == Choice::Host || (target.mounts_from_host(source) && !is_superseded) {
         return Ok(Age::Newer);
     }

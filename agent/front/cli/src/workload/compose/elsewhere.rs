@@ -10,7 +10,7 @@ use holdfast_compose::{
     translate::Translation,
 };
 use holdfast_docker::project::{former_copy_of, host_identity};
-use holdfast_proto::v1::{ExamineProjectResponse, StoredDataKind, WorkloadSpec};
+use holdfast_proto::v1::{ExamineProjectRequest, ExamineProjectResponse, StoredDataKind, WorkloadSpec};
 use std::{collections::BTreeSet, path::Path};
 
 /// The imports must be planned. `--replace-data` accepts all that concerns other hosts and workloads.
@@ -29,10 +29,13 @@ pub async fn check(
         warn_of_originals(translation, target);
     }
     let empty = empty_sources(translation, target.earlier);
-    if empty.is_empty() || target.choice == Choice::Host {
+    if target.choice == Choice::Host {
         return Ok(());
     }
     check_first_host(client, translation, target, &empty, &found.node).await;
+    if empty.is_empty() {
+        return Ok(());
+    }
     check_other_projects(client, translation, target.workload, &empty, workloads).await?;
     warn_of_deleted_workloads(client, translation, target, &empty, workloads).await;
     Ok(())
@@ -96,17 +99,23 @@ async fn check_first_host(
     empty: &[Source],
     examined: &str,
 ) {
-    let first = target.earlier.and_then(|earlier| earlier.applied_on.as_deref());
-    let Some(node) = first.filter(|node| *node != examined) else { return };
-    let Ok(found) = client.examine_project(sources::question(node, empty)).await else {
+    let Some(earlier) = target.earlier else { return };
+    let has_news = !empty.is_empty() || !sources::new_services(&translation.project, earlier).is_empty();
+    let Some(node) = earlier.applied_on.as_deref().filter(|node| *node != examined && has_news) else {
+        return;
+    };
+    let question = ExamineProjectRequest { project: earlier.name.clone(), ..sources::question(node, empty) };
+    let Ok(found) = client.examine_project(question).await else {
         let warning = format!(
-            "warning: {node}, where the project came from, can't be asked for the files of its new mounts"
+            "warning: {node}, where the project came from, can't be asked for the files of new mounts"
         );
         return translation.notes.push(warning);
     };
+    let mut anonymous = sources::of_new_services(translation, earlier, &found.containers);
+    anonymous.retain(|path, _| !translation.project.imports.contains_key(path));
     let has_files = |source: &&Source| sources::examined(source, &found).is_some_and(|there| there.bytes > 0);
     let name = target.workload;
-    translation.refusals.extend(empty.iter().filter(has_files).map(|source| {
+    translation.refusals.extend(empty.iter().chain(anonymous.values()).filter(has_files).map(|source| {
         format!(
             "{source} has files on {node}, but {name} would get an empty one; run `holdfast workload migrate {name} --to \
              {node}`, and apply it there, or accept that with --replace-data"

@@ -13,7 +13,7 @@ use crate::{
     workload::stop,
 };
 use clap::Args;
-use holdfast_compose::config::Request;
+use holdfast_compose::{config::Request, storage::Storage};
 use holdfast_config::workload::message::from_wire;
 use holdfast_docker::project::{GiveBack, host_identity};
 use holdfast_proto::v1::{ExamineProjectRequest, PlanAction, StopWorkloadRequest, Workload};
@@ -51,8 +51,18 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
         CliError::Failed(format!("{shown} wasn't given back: {}", clean(&error.to_string())))
     };
     let data = Path::new(spec.data_directory().unwrap_or_default());
+    if workload.instances.iter().any(|instance| instance.awaits_restore) {
+        return Err(unchanged(&format!(
+            "its data isn't restored yet; first run `holdfast workload start {shown}`"
+        )));
+    }
+    if workload.stopped && Storage::open(data).map_err(|error| unchanged(&error))?.awaits_start(&project) {
+        return Err(unchanged(&format!(
+            "its data gets the changes of the last `apply` only at a start; first run `holdfast workload start {shown}`"
+        )));
+    }
     let addresses = Vec::from_iter(spec.addresses.iter().map(|address| address.ip));
-    let give_back = GiveBack::prepare(&request, project, &name, data, &addresses)
+    let mut give_back = GiveBack::prepare(&request, project, &name, data, &addresses)
         .await
         .map_err(|error| unchanged(&error))?;
     // A borrower may have been started during the first pass.

@@ -8,7 +8,10 @@ use holdfast_compose::{
 };
 use holdfast_docker::project::host_identity;
 use holdfast_proto::v1::{ExamineProjectRequest, ExamineProjectResponse, ExaminedContainer, ExaminedSource};
-use std::{collections::BTreeMap, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 /// By their paths in the data.
 pub type Sources = BTreeMap<String, Source>;
@@ -48,6 +51,27 @@ pub fn anonymous_volumes(translation: &Translation, containers: &[ExaminedContai
         }
     }
     found
+}
+
+/// The services that an update adds. A renamed service continues with its data, so it doesn't count.
+pub fn new_services<'p>(project: &'p Project, earlier: &Project) -> BTreeSet<&'p str> {
+    let existed = |name: &str| earlier.services.contains_key(name);
+    let services = earlier.services.iter();
+    let continued: BTreeSet<&str> =
+        services.flat_map(|(name, service)| project.names_for(name, &service.image.name, existed)).collect();
+    project.services.keys().map(String::as_str).filter(|name| !continued.contains(name)).collect()
+}
+
+/// The anonymous volumes that Compose's own containers of the new services have.
+pub fn of_new_services(
+    translation: &Translation,
+    earlier: &Project,
+    containers: &[ExaminedContainer],
+) -> Sources {
+    let new = new_services(&translation.project, earlier);
+    let is_meant =
+        |one: &&ExaminedContainer| translation.project.as_compose && new.contains(one.service.as_str());
+    anonymous_volumes(translation, &Vec::from_iter(containers.iter().filter(is_meant).cloned()))
 }
 
 /// The sources that take the place of data that a service writes now.
@@ -91,14 +115,15 @@ pub fn examined<'f>(source: &Source, found: &'f ExamineProjectResponse) -> Optio
 
 /// The sources that have got another name since the earlier version, by their former paths in the data.
 pub fn renamed(translation: &Translation, target: &Target<'_>, found: &ExamineProjectResponse) -> Sources {
-    let Some(earlier) = target.earlier.filter(|_| target.choice != Choice::Host) else {
-        return Sources::new();
-    };
+    let Some(earlier) = target.earlier else { return Sources::new() };
     let sources = added(translation, Some(earlier));
     let renamed = differences::exchanged_paths(earlier, &translation.project).into_iter().filter_map(
         |(former, new)| {
             let source = sources.get(new)?;
-            let was_copied = examined(source, found)?.copied_to.as_deref() == Some(target.workload);
+            // `--replace-data` asks for the host's files only where these have changed.
+            let existing =
+                examined(source, found).filter(|it| target.choice != Choice::Host || it.new_files == 0)?;
+            let was_copied = existing.copied_to.as_deref() == Some(target.workload);
             let has_vanished =
                 matches!(earlier.sources.get(former)?, Source::Path(path) if !Path::new(path).exists());
             (was_copied && has_vanished).then(|| (former.to_owned(), source.clone()))

@@ -46,6 +46,15 @@ fn edits(host: &Host) -> Edits {
 }
 
 #[test]
+fn a_file_with_variables_is_an_edit_but_a_compose_file_is_none() {
+    let (host, _) = adopted();
+    for name in [".env", "composer.yaml", "docker-compose.prod.yml"] {
+        host.write(&format!("shop/conf/{name}"), "new");
+    }
+    assert_eq!(edits(&host).changed, [".env", "composer.yaml"].map(PathBuf::from));
+}
+
+#[test]
 fn edits_are_carried_over_once_and_a_rollback_undoes_them() {
     let (host, earlier) = adopted();
     assert_eq!(edits(&host), Edits::default());

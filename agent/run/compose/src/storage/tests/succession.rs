@@ -73,6 +73,37 @@ fn the_volume_of_an_image_keeps_its_data_through_new_names_and_rollbacks() {
 }
 
 #[test]
+fn the_volume_of_an_image_also_follows_if_another_change_needs_replace_data() {
+    for next in [|host: &Host| with_volume(host, "db"), |host: &Host| database(host, "store", &[])] {
+        let host = Host::new();
+        let anonymous = database(&host, "web", &[]);
+        append(&host, &anonymous, "1");
+        assert_eq!(append(&host, &chosen(next(&host), Choice::Host), "2"), "12");
+        assert_eq!(append(&host, &anonymous, "3"), "123", "the update has failed");
+    }
+}
+
+#[test]
+fn a_version_with_other_services_mounts_or_imports_awaits_a_start() {
+    let host = Host::new();
+    let awaits = |plan: &Plan| host.open().awaits_start(&plan.version.project);
+    let mut imported = with_volume(&host, "db");
+    let import = Import {
+        replaces: Some("0a1b".to_owned()),
+        ..Import::new("n1".to_owned(), Source::Volume("db".to_owned()))
+    };
+    imported.version.project.imports.insert("volumes/db".to_owned(), import);
+    append(&host, &database(&host, "web", &[]), "1");
+    for plan in
+        [database(&host, "store", &[]), database(&host, "web", &[]), with_volume(&host, "db"), imported]
+    {
+        assert!(awaits(&plan));
+        host.start(&plan).unwrap();
+        assert!(!awaits(&plan));
+    }
+}
+
+#[test]
 fn files_of_the_host_cover_the_volume_of_an_image_only_if_that_is_accepted() {
     let host = Host::new();
     append(&host, &database(&host, "web", &[]), "1");

@@ -55,9 +55,16 @@ pub fn definitions_of(request: &Request) -> Vec<PathBuf> {
     request.files.iter().chain(&request.env_files).cloned().chain(found).chain(implied).collect()
 }
 
-/// A project that mounts its own directory has its Compose files in the data, as they were at the adoption.
-pub fn keep_definitions(definitions: &[PathBuf], destination: &Path) -> Result<(), ProjectError> {
+/// A project that mounts its own directory has its Compose files in the data, as they were at the adoption. Returns where
+/// those will be that a service may have written since.
+pub fn keep_definitions(definitions: &[PathBuf], destination: &Path) -> Result<Vec<PathBuf>, ProjectError> {
     let staging = staging(destination);
+    let copied_at_ns = marks::copied_at_ns(destination);
+    let was_written = |copy: &Path| {
+        fs::symlink_metadata(copy)
+            .is_ok_and(|about| about.is_file() && marks::modified_ns(&about) > copied_at_ns)
+    };
+    let mut written = Vec::new();
     for file in definitions.iter().filter(|file| *file != destination) {
         let Ok(copy) = file.strip_prefix(destination).map(|rest| staging.join(rest)) else { continue };
         let directory = copy.parent().unwrap_or(&staging);
@@ -65,6 +72,9 @@ pub fn keep_definitions(definitions: &[PathBuf], destination: &Path) -> Result<(
         let is_inside =
             directory.ancestors().take_while(|above| *above != staging).all(|above| !above.is_symlink());
         if is_inside && file.is_file() {
+            if was_written(&copy) && fs::read(&copy).ok() != fs::read(file).ok() {
+                written.push(file.with_file_name(keep_aside(&copy)?.file_name().unwrap_or_default()));
+            }
             fs::create_dir_all(directory).at("create", directory)?;
             mirror(file, &copy, &|| false)?;
             sync(&copy)?;
@@ -72,7 +82,7 @@ pub fn keep_definitions(definitions: &[PathBuf], destination: &Path) -> Result<(
             keep_aside(&copy)?;
         }
     }
-    Ok(())
+    Ok(written)
 }
 
 /// A subvolume or a dataset counts, too.
@@ -180,9 +190,12 @@ mod tests {
         let deleted = staging(&project).join("compose.override.yml");
         fs::write(&deleted, "of the adoption").unwrap();
         let request = Request { files: vec![project.join("compose.yaml")], ..Request::default() };
-        keep_definitions(&definitions_of(&request), &project).unwrap();
+        // Without a mark, each file may have been written by a service.
+        let written = keep_definitions(&definitions_of(&request), &project).unwrap();
+        assert!(written.contains(&project.join("compose.yaml.kept-1")) && written.len() == 2, "{written:?}");
         let read = |name| fs::read_to_string(staging(&project).join(name)).unwrap();
         assert_eq!(names.map(read), ["present", "present", "of the adoption"]);
+        assert_eq!(read("compose.yaml.kept-1"), "of the adoption");
         assert!(!deleted.exists());
     }
 }

@@ -6,11 +6,12 @@ use super::{
     caveats::Caveat, images, mount_users::MountUsers, names, original, unused_sources::UnusedSources, volumes,
 };
 use crate::{
+    client::delete,
     engine::{connect, find_socket},
     error::Error,
     image,
 };
-use bollard::{Docker, query_parameters::TagImageOptions};
+use bollard::{Docker, models::MountPoint, query_parameters::TagImageOptions};
 use cluster_core::text::catalogue::relations;
 use exchange::{check_replaceable, definitions_of, keep_definitions, put_in_place, staging};
 use holdfast_compose::{
@@ -44,6 +45,8 @@ pub struct GiveBack {
     services: BTreeSet<String>,
     /// The files that Compose reads.
     definitions: Vec<PathBuf>,
+    /// Whether Compose had containers of the project on this host before.
+    had_containers: bool,
     pub caveats: Vec<Caveat>,
 }
 
@@ -68,15 +71,15 @@ impl GiveBack {
             Self::create_containers(&docker, request, project.clone(), workload, data, &earlier, addresses)
                 .await;
         if prepared.is_err() {
-            names::give(&docker, &project, workload, true).await;
+            undo(&docker, &project, workload, !earlier.is_empty()).await;
         }
         prepared
     }
 
-    /// Gives the containers of the workload their names again, which Compose's new containers have taken.
+    /// Undoes `prepare`.
     pub async fn abandon(&self) {
         if let Ok(docker) = connect(&find_socket()).await {
-            names::give(&docker, &self.project, &self.workload, true).await;
+            undo(&docker, &self.project, &self.workload, self.had_containers).await;
         }
     }
 
@@ -98,19 +101,9 @@ impl GiveBack {
         created.retain(|container| earlier.iter().all(|old| old.id() != container.id()));
         for container in &created {
             check_ports(container, addresses)?;
-            let Some(service) = project.services.get(container.service()) else { continue };
             for mount in container.0.mounts.iter().flatten() {
-                let Some((target, destination)) = mount.destination.as_ref().zip(mount.source.as_ref())
-                else {
-                    continue;
-                };
-                let path = match service.mounts.get(target) {
-                    Some(known) if known.kind == MountKind::ReadOnlyFiles => continue,
-                    Some(known) => known.path.clone(),
-                    // The data may still have an anonymous volume of an earlier version at that place.
-                    None if service.has_mount_at(target) => continue,
-                    None => anonymous_path(container.service(), target),
-                };
+                let place = place_in_data(&project, container.service(), mount);
+                let Some((path, destination)) = place.zip(mount.source.as_ref()) else { continue };
                 let destination = match &mount.name {
                     Some(name) if data.join(&path).exists() => {
                         volumes::directory_of(&docker.inspect_volume(name).await?).ok_or_else(|| {
@@ -153,7 +146,8 @@ impl GiveBack {
         let services: BTreeSet<String> =
             created.iter().map(|container| container.service().to_owned()).collect();
         let mut caveats = Caveat::of_destinations(docker, &project, data, &sources, &users).await?;
-        caveats.extend(left_behind.into_iter().map(Caveat::LeftBehind));
+        caveats.extend(left_behind.iter().map(|source| Caveat::LeftBehind(source.to_string())));
+        caveats.extend(unused.anonymous_volumes(&sources)?.into_iter().map(Caveat::LeftBehind));
         let old = earlier.iter().filter(|old| names::is_set_aside(old) && !services.contains(old.service()));
         caveats.extend(old.map(|old| Caveat::OldContainer(old.name().to_owned())));
         Ok(Self {
@@ -164,6 +158,7 @@ impl GiveBack {
             sources,
             services,
             definitions: definitions_of(request),
+            had_containers: !earlier.is_empty(),
             caveats,
         })
     }
@@ -179,11 +174,12 @@ impl GiveBack {
     }
 
     /// Makes the last pass, and puts the copies in place. The workload must be stopped. Returns what they have replaced.
-    pub fn finish(&self, node: &str) -> Result<Vec<PathBuf>, ProjectError> {
+    pub fn finish(&mut self, node: &str) -> Result<Vec<PathBuf>, ProjectError> {
         self.copy()?;
         let mut kept = Vec::new();
         for destination in self.sources.keys() {
-            keep_definitions(&self.definitions, destination)?;
+            let written = keep_definitions(&self.definitions, destination)?;
+            self.caveats.extend(written.into_iter().map(Caveat::WrittenDefinition));
         }
         for destination in self.sources.keys() {
             kept.extend(put_in_place(destination, &self.definitions, &self.workload)?);
@@ -216,6 +212,33 @@ impl GiveBack {
             &Vec::from_iter(["start", "--"].into_iter().chain(self.services.iter().map(String::as_str))),
         )
         .await
+    }
+}
+
+/// Gives the containers of the workload their names again, which Compose's new containers have taken. On a host that had none,
+/// `apply` would take those for another installation, so they are removed.
+async fn undo(docker: &Docker, project: &Project, workload: &str, had_containers: bool) {
+    if !had_containers {
+        for created in original::find(docker, &project.name).await.iter().flatten().filter(|one| !one.runs())
+        {
+            let _is_set_aside_instead = delete(docker, created.id()).await;
+        }
+    }
+    names::give(docker, project, workload, true).await;
+}
+
+/// Where the data has the files for a mount of one of Compose's containers.
+fn place_in_data(project: &Project, service: &str, mount: &MountPoint) -> Option<String> {
+    let target = mount.destination.as_ref()?;
+    let anonymous = anonymous_path(service, target);
+    // The files may have a service again that the present version lacks. `UnusedSources` finds its named sources.
+    let Some(service) = project.services.get(service) else {
+        return mount.name.as_deref().is_some_and(volumes::is_anonymous).then_some(anonymous);
+    };
+    match service.mounts.get(target) {
+        Some(known) => (known.kind != MountKind::ReadOnlyFiles).then(|| known.path.clone()),
+        // The data may still have an anonymous volume of an earlier version at that place.
+        None => (!service.has_mount_at(target)).then_some(anonymous),
     }
 }
 
