@@ -1,13 +1,28 @@
-//! Closes all descriptors from a number on: with close_range(2), or one by one.
+//! Passes a descriptor on, or closes all from a number on: with close_range(2), or one by one.
 //!
 //! The functions only make system calls, so that they can be used between fork and exec.
 
-use rustix::fs::{Mode, OFlags, RawDir};
-use std::{
-    io,
-    mem::MaybeUninit,
-    os::fd::{AsRawFd as _, RawFd},
+use rustix::{
+    fs::{Mode, OFlags, RawDir},
+    net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg},
 };
+use std::{
+    io::{self, IoSlice},
+    mem::MaybeUninit,
+    os::{
+        fd::{AsRawFd as _, BorrowedFd, RawFd},
+        unix::net::UnixStream,
+    },
+};
+
+/// Sends one byte with the descriptor, and doesn't wait. The file stays open while that message is unread.
+pub fn send(connection: &UnixStream, descriptor: BorrowedFd<'_>) -> io::Result<()> {
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let (descriptors, mut control) = ([descriptor], SendAncillaryBuffer::new(&mut space));
+    control.push(SendAncillaryMessage::ScmRights(&descriptors));
+    sendmsg(connection, &[IoSlice::new(&[0])], &mut control, SendFlags::DONTWAIT | SendFlags::NOSIGNAL)?;
+    Ok(())
+}
 
 /// Marks `first` and all higher descriptors as close-on-exec.
 pub fn close_on_exec_from(first: RawFd) -> io::Result<()> {

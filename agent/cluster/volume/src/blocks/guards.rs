@@ -4,11 +4,10 @@
 //! disk, and SQLite would confirm a commit that a failover undoes. The server can't keep the device open instead, because
 //! its own threads wait for the volume.
 
-use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
+use holdfast_common::kernel::descriptors;
 use std::{
     fs::File,
-    io::{self, IoSlice, Read as _},
-    mem::MaybeUninit,
+    io::{self, Read as _},
     os::{
         fd::AsFd as _,
         unix::net::{UnixListener, UnixStream},
@@ -34,18 +33,10 @@ impl Guards {
         });
         for guard in self.listener.incoming().map_while(Result::ok) {
             // If this fails, the connection stays open nevertheless, because closing it would kill the service.
-            let _unprotected = send_device(&guard, device);
+            let _unprotected = descriptors::send(&guard, device.as_fd());
             if guard.set_nonblocking(true).is_ok() {
                 self.connections.push(guard);
             }
         }
     }
-}
-
-fn send_device(guard: &UnixStream, device: &File) -> io::Result<()> {
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-    let (descriptors, mut control) = ([device.as_fd()], SendAncillaryBuffer::new(&mut space));
-    control.push(SendAncillaryMessage::ScmRights(&descriptors));
-    sendmsg(guard, &[IoSlice::new(&[0])], &mut control, SendFlags::DONTWAIT | SendFlags::NOSIGNAL)?;
-    Ok(())
 }

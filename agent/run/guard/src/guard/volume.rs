@@ -7,15 +7,19 @@
 use super::StartFailed;
 use crate::spec::VolumeMount;
 use cluster_core::text::catalogue::volumes;
+use holdfast_common::kernel::descriptors;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::Errno,
     net::{RecvFlags, recv},
 };
 use std::{
-    fs,
+    fs, io,
     net::Shutdown,
-    os::unix::{fs::MetadataExt as _, net::UnixStream},
+    os::{
+        fd::AsFd as _,
+        unix::{fs::MetadataExt as _, net::UnixStream},
+    },
 };
 
 /// Drop it only once the workload is dead or has got SIGKILL.
@@ -23,9 +27,14 @@ pub struct VolumeLink {
     pub server: UnixStream,
     /// `None` if the volume's processes are those of version 0.3.
     pub io_process: Option<UnixStream>,
+    _mounts: Option<UnixStream>,
 }
 
 impl VolumeLink {
+    pub fn new(server: UnixStream, io_process: Option<UnixStream>) -> Self {
+        Self { server, io_process, _mounts: hold_mounts().ok() }
+    }
+
     /// Fails unless the volume is mounted.
     pub fn connect(volume: &VolumeMount) -> Result<Self, StartFailed> {
         match (UnixStream::connect(&volume.socket), fs::metadata(&volume.device), fs::metadata(&volume.path))
@@ -33,7 +42,7 @@ impl VolumeLink {
             (Ok(server), Ok(device), Ok(directory)) if device.rdev() == directory.dev() => {
                 // Only now, because the guard must never wait for a device that it keeps open itself.
                 let io_process = UnixStream::connect(volume.socket.with_file_name(VolumeMount::IO_SOCKET));
-                Ok(Self { server, io_process: io_process.ok() })
+                Ok(Self::new(server, io_process.ok()))
             }
             _ => Err(StartFailed(volumes::NOT_MOUNTED.text())),
         }
@@ -51,6 +60,17 @@ impl VolumeLink {
     }
 }
 
+/// Returns a connection with this process's mount namespace in an unread message.
+///
+/// The last process of a namespace unmounts the volume before it closes its files. A guard that is killed together with the I/O
+/// process, or its new child, would then wait forever for the device that it keeps open itself. The kernel releases the files
+/// of all unread messages together, and unmounts only after that.
+fn hold_mounts() -> io::Result<UnixStream> {
+    let (sender, holder) = UnixStream::pair()?;
+    descriptors::send(&sender, fs::File::open("/proc/self/ns/mnt")?.as_fd())?;
+    Ok(holder)
+}
+
 impl Drop for VolumeLink {
     fn drop(&mut self) {
         // Closing isn't enough: a child that hasn't executed its program yet has the descriptors, too.
@@ -65,29 +85,17 @@ impl Drop for VolumeLink {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
-    use std::{
-        io::{IoSlice, Read as _},
-        mem::MaybeUninit,
-        os::fd::AsFd as _,
-        time::Duration,
-    };
-
-    fn send_descriptor(connection: &UnixStream, descriptor: UnixStream) {
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-        let (descriptors, mut control) = ([descriptor.as_fd()], SendAncillaryBuffer::new(&mut space));
-        assert!(control.push(SendAncillaryMessage::ScmRights(&descriptors)));
-        sendmsg(connection, &[IoSlice::new(&[0])], &mut control, SendFlags::empty()).unwrap();
-    }
+    use std::{io::Read as _, time::Duration};
 
     #[test]
     fn the_device_of_a_dead_io_process_stays_open_until_the_link_is_dropped() {
         let (server, _of_server) = UnixStream::pair().unwrap();
         let (io_process, of_io_process) = UnixStream::pair().unwrap();
         let _of_a_child = io_process.try_clone().unwrap();
-        let link = VolumeLink { server, io_process: Some(io_process) };
+        let link = VolumeLink::new(server, Some(io_process));
         let (device, mut kernel) = UnixStream::pair().unwrap();
-        send_descriptor(&of_io_process, device);
+        descriptors::send(&of_io_process, device.as_fd()).unwrap();
+        drop(device);
         assert!(!link.is_lost());
 
         of_io_process.shutdown(Shutdown::Both).unwrap();
@@ -103,7 +111,7 @@ mod tests {
     #[test]
     fn the_server_takes_the_volume_away_by_closing_its_half() {
         let (server, of_server) = UnixStream::pair().unwrap();
-        let link = VolumeLink { server, io_process: None };
+        let link = VolumeLink::new(server, None);
         assert!(!link.is_lost());
         of_server.shutdown(Shutdown::Write).unwrap();
         assert!(link.is_lost());

@@ -4,9 +4,10 @@ use super::{
     DATA_OFFSET, NAME, Service, await_no_servers, await_volume, await_whole, delete_and_check, image,
 };
 use crate::lab::{
-    Lab, LabError,
+    Lab, LabError, process,
     report::{Report, Run},
     scenario::{SETTLES, ending::restart_agents, gap, in_empty_lab, of},
+    wait::wait_until,
 };
 use std::{fs, os::unix::fs::FileExt as _, path::Path};
 
@@ -20,7 +21,10 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
         in_empty_lab(of(3).on_disk().without_tls(), |lab| {
             lab.give_disks()?;
             lab.found()?;
-            for step in [adopt, grow_and_move, find_damage, replace_images, delete_and_apply] {
+            report.add(SERVICE.check(lab, adopt(lab)?)?);
+            let run = kill_guard_last(lab)?;
+            report.add(SERVICE.check(lab, run)?);
+            for step in [grow_and_move, find_damage, replace_images, delete_and_apply] {
                 let run = step(lab)?;
                 report.add(SERVICE.check(lab, run)?);
             }
@@ -106,6 +110,34 @@ fn delete_and_apply(lab: &Lab) -> Result<Run, LabError> {
     SERVICE.apply(lab, LARGE)?;
     await_whole(lab, 3)?;
     Ok(Run::new("it is deleted and applied again"))
+}
+
+/// The last process of a host unmounts the volume, and the service's guard keeps the device of the dead I/O process open.
+/// This step comes early, because a server with a longer history may outlast the guard.
+fn kill_guard_last(lab: &mut Lab) -> Result<Run, LabError> {
+    let host = await_whole(lab, 2)?.primary;
+    SERVICE.await_writes(lab)?;
+    let status = lab.until(0, "the service", SETTLES, |status| status.running(NAME).is_some())?;
+    let service = status.running(NAME).and_then(|instance| i32::try_from(instance.pid?).ok());
+    let guard = service.and_then(process::parent).expect("a running service is the child of its guard");
+    let kill = |pids: Vec<i32>| {
+        process::kill_all(|| {
+            pids.iter().copied().filter(|pid| *pid != guard && process::is_alive(*pid)).collect()
+        });
+    };
+    process::signal(guard, libc::SIGSTOP);
+    // A service that waits for a write would outlast the guard.
+    kill(Vec::from_iter(service));
+    kill(process::in_namespace(&lab.net().namespace(host)));
+    lab.power_off(host)?;
+    wait_until("the end of the guard", SETTLES, || match process::is_alive(guard) {
+        true => Err("it waits for its own device".to_owned()),
+        false => Ok(()),
+    })?;
+    lab.power_on(host)?;
+    lab.until_healthy(SETTLES)?;
+    await_whole(lab, 2)?;
+    Ok(Run::new("all processes of the host are killed, and the guard last"))
 }
 
 fn give_back(lab: &Lab) -> Result<Run, LabError> {

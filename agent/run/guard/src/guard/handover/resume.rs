@@ -52,9 +52,8 @@ pub(super) fn run(dir: &Path, saved: SavedGuard) -> Result<(), GuardError> {
     let Prepared { signals, mut watch, groups } = prepare(dir, &saved)?;
     let (state, plan) = (saved.state, saved.plan);
     let first = saved.volume.map(|server| SavedVolume { server, io_process: saved.volume_io });
-    let link = |SavedVolume { server, io_process }| VolumeLink {
-        server: server.take().into(),
-        io_process: io_process.map(|link| link.take().into()),
+    let link = |SavedVolume { server, io_process }| {
+        VolumeLink::new(server.take().into(), io_process.map(|link| link.take().into()))
     };
     watch.volumes = first.into_iter().chain(saved.further_volumes).map(link).collect();
     let mut tree = Tree::restore(saved.tree);
