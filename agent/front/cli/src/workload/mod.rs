@@ -243,6 +243,13 @@ async fn delete(
             "holdfast: warning: the ordered restore of {name} is cancelled, so its data is still that from before"
         );
     }
+    // A project that was given back is stopped.
+    if !known.stopped && known.spec.as_ref().is_some_and(|spec| spec.compose.is_some()) {
+        eprintln!(
+            "holdfast: to return {name} to Compose with its present data, apply it again, and run `holdfast workload \
+             give-back`. `docker compose up -d --force-recreate` starts it with the data from before its adoption"
+        );
+    }
     if known.volume.is_some() {
         eprintln!(
             "holdfast: the data directory of {name} is unmounted. Its data is kept, and is used again if it is applied \

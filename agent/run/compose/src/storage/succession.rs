@@ -42,6 +42,7 @@ impl Storage {
         }
         let mut imports = project.imports.iter();
         imports.any(|(path, import)| self.replaces(import) || !self.was_used(path))
+            || !self.record.returned.is_empty()
             || !self.pending_edits(project).is_empty()
             || !(self.record.last_use.is_unknown() || self.record.last_use.has_mounts_of(project))
     }

@@ -88,8 +88,14 @@ impl Search<'_> {
             notes.extend(
                 edits.problem.iter().map(|why| format!("warning: {source} wasn't searched for edits: {why}")),
             );
+            // The originals serve until their first copy is complete.
+            let may_await_adoption =
+                !edits.was_copied && project.original.as_ref().is_some_and(|original| original.runs);
+            let exception = if may_await_adoption { ", unless the adoption is still under way" } else { "" };
             notes.extend(edits.writer.iter().map(|container| {
-                format!("warning: the container {container} runs on {source}, whose files the services don't have; stop it")
+                format!(
+                    "warning: the container {container} runs on {source}, whose files the services don't have; stop it{exception}"
+                )
             }));
             if edits.removed_count > 0 {
                 let files = files(source, &edits.removed, edits.removed_count);

@@ -13,7 +13,7 @@ use crate::{
     workload::stop,
 };
 use clap::Args;
-use holdfast_compose::{config::Request, storage::Storage};
+use holdfast_compose::{config::Request, project::Project, storage::Storage};
 use holdfast_config::workload::message::from_wire;
 use holdfast_docker::project::{GiveBack, host_identity};
 use holdfast_proto::v1::{ExamineProjectRequest, PlanAction, StopWorkloadRequest, Workload};
@@ -51,18 +51,9 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
         CliError::Failed(format!("{shown} wasn't given back: {}", clean(&error.to_string())))
     };
     let data = Path::new(spec.data_directory().unwrap_or_default());
-    if workload.instances.iter().any(|instance| instance.awaits_restore) {
-        return Err(unchanged(&format!(
-            "its data isn't restored yet; first run `holdfast workload start {shown}`"
-        )));
-    }
-    if workload.stopped && Storage::open(data).map_err(|error| unchanged(&error))?.awaits_start(&project) {
-        return Err(unchanged(&format!(
-            "its data gets the changes of the last `apply` only at a start; first run `holdfast workload start {shown}`"
-        )));
-    }
+    check_data(&workload, &project, data).map_err(|why| unchanged(&why))?;
     let addresses = Vec::from_iter(spec.addresses.iter().map(|address| address.ip));
-    let mut give_back = GiveBack::prepare(&request, project, &name, data, &addresses)
+    let mut give_back = GiveBack::prepare(&request, project.clone(), &name, data, &addresses)
         .await
         .map_err(|error| unchanged(&error))?;
     // A borrower may have been started during the first pass.
@@ -75,6 +66,9 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
         return Err(error);
     }
 
+    eprintln!(
+        "holdfast: stopping {shown}. If this command is interrupted, repeat it, or run `holdfast workload start {shown}`"
+    );
     let stopping =
         client.stop_workload(StopWorkloadRequest { name: name.clone(), accept_loss: false }).await?;
     let (stopped, _) = stop::wait_until_ended(client, stopping.workload.unwrap_or_default()).await?;
@@ -85,6 +79,11 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
     if !stopped.stopped || !stop::has_ended(&stopped) || !is_here {
         return Err(resume(&"it has moved, or hasn't stopped"));
     }
+    // An `apply` or a restore may have come during the first pass.
+    if stopped.spec != workload.spec {
+        return Err(resume(&"it has been changed meanwhile"));
+    }
+    check_data(&stopped, &project, data).map_err(|why| unchanged(&why))?;
     for kept in give_back.finish(&node).map_err(|error| resume(&error))? {
         eprintln!("holdfast: the earlier files are kept in {}", clean(&kept.to_string_lossy()));
     }
@@ -101,6 +100,25 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
         PlanAction::Update,
         &format!("Docker Compose runs the project on {} now, without the workload's address. Remove the stopped workload with: holdfast workload delete {shown}", or_dash(&node)),
     )
+}
+
+/// Fails unless the data is that of the present version. An incomplete copy must never replace its original.
+fn check_data(workload: &Workload, project: &Project, data: &Path) -> Result<(), String> {
+    let name = or_dash(&workload.name);
+    let why = if workload.instances.iter().any(|instance| instance.awaits_restore) {
+        "its data isn't restored yet"
+    } else if Storage::open(data).map_err(|error| error.to_string())?.awaits_start(project) {
+        "its data doesn't have the changes of the last `apply` yet"
+    } else {
+        return Ok(());
+    };
+    Err(match workload.stopped {
+        true => format!("{why}; first run `holdfast workload start {name}`"),
+        false => format!(
+            "{why}; wait until it runs. If it can't start, undo an update with `holdfast workload rollback {name}`, and an \
+             adoption with `holdfast workload delete {name}`"
+        ),
+    })
 }
 
 /// Returns the name of this host's node, if that has the data.

@@ -86,7 +86,9 @@ fn an_interrupted_adoption_is_repeated_and_a_finished_one_never() {
     host.write("old/table", "two");
     assert_eq!(host.pending(project, "n1").unwrap(), 1);
     host.open().copy_in("volumes/db", &host.path("old")).unwrap();
+    assert!(host.open().awaits_start(project), "only a start completes the copy");
     assert!(!host.start(&plan).unwrap());
+    assert!(!host.open().awaits_start(project));
     assert_eq!(
         [host.read("data/volumes/db/table"), host.read("data/volumes/db.kept-1/earlier")],
         ["two", "kept"]
