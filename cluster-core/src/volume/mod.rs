@@ -57,6 +57,12 @@ impl Settings {
     pub const fn backlog_tolerated(&self) -> u64 {
         self.backlog_max.saturating_mul(3)
     }
+
+    /// The part of the backlog that a catch-up may fill. The service's writes have the rest before they wait.
+    #[must_use]
+    pub const fn backlog_of_catch_up(&self) -> u64 {
+        self.backlog_max / 2
+    }
 }
 
 /// What a flush waits for, beside the primary's own disk.

@@ -113,6 +113,47 @@ fn a_catch_up_yields_to_the_service_unless_flushes_wait_for_it() {
     }
 }
 
+/// A primary that may have three chunks open, and whose standby may differ in all regions.
+fn catching_up_three_chunks() -> Server {
+    let header = Header { oldest_accepted: OLD, ..Header::new(Content::Consistent(OLD)) };
+    let settings = Settings { backlog_max: 24, ..SETTINGS };
+    let mut primary = Server::open::<Data>(settings, header, vec![STAMP; 3], None, &mut Vec::new());
+    step(&mut primary, lead(1, WaitFor::Standby(STANDBY)));
+    step(&mut primary, Event::Connected { link: LINK, node: STANDBY });
+    let compared = [0, 4, 8].map(|first_block| ToStandby::Compare { first_block });
+    assert_eq!(sent(&mut primary, inventory(&[None; 3]))[1..], compared);
+    primary
+}
+
+#[test]
+fn open_chunks_get_their_digests_in_order_and_a_region_its_stamp_after_the_last_one() {
+    let mut primary = catching_up_three_chunks();
+    let repair = |first_block| ToStandby::Write { first_block, data: vec![0; 2] };
+    let compare = |first_block| ToStandby::Compare { first_block };
+    step(&mut primary, Event::Write { io: IoId(1), first_block: 9, data: vec![1; 2] });
+    assert_eq!(sent(&mut primary, digests(&[OTHER, SAME, SAME, SAME])), [repair(0), compare(12)]);
+    assert_eq!(
+        sent(&mut primary, digests(&[SAME, SAME, SAME, OTHER])),
+        [repair(7), ToStandby::Stamp { regions: vec![0], stamp: STAMP.unwrap() }, compare(16)]
+    );
+    assert_eq!(
+        sent(&mut primary, digests(&[SAME, OTHER, OTHER, SAME])),
+        [repair(10), compare(20)],
+        "the service has written block 9"
+    );
+}
+
+#[test]
+fn a_service_that_fills_the_connection_leaves_room_for_one_chunk() {
+    let mut primary = catching_up_three_chunks();
+    step(&mut primary, Event::Write { io: IoId(1), first_block: 8, data: vec![1; 26] });
+    let mut compared_after_digests = || {
+        let messages = sent(&mut primary, digests(&[SAME; 4]));
+        messages.iter().filter(|message| matches!(message, ToStandby::Compare { .. })).count()
+    };
+    assert_eq!([(); 4].map(|()| compared_after_digests()), [0, 0, 1, 1]);
+}
+
 #[test]
 fn a_strict_volume_completes_no_flush_without_a_standby() {
     let mut primary = connected_primary(WaitFor::FutureStandby);

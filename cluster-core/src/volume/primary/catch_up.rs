@@ -1,21 +1,25 @@
-//! Makes a standby's image equal to the primary's, one chunk at a time, while the service continues to write.
+//! Makes a standby's image equal to the primary's, chunk by chunk, while the service continues to write.
 //!
 //! Both sides hash a chunk at the same point of the stream. The primary then reads and sends the blocks that differ. A
 //! write of the service never waits for that: it makes its blocks equal, and an older read of them is discarded.
+//!
+//! Several chunks are open at a time, so that the round trips to a distant standby overlap. The digests of a chunk arrive only
+//! after the standby has written all that was sent before it. So the blocks on their way never exceed the open chunks.
 
 use super::stream::Stream;
 use crate::volume::{
-    CloseReason, Digest, Effect, Extent, Stamp, ToStandby, image::Image, layout::block_count,
+    CloseReason, Digest, Effect, Extent, Settings, Stamp, ToStandby, image::Image, layout::block_count,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 #[derive(Debug)]
 pub(super) struct CatchUp {
-    /// The regions that may differ. The lowest one is being worked on.
+    /// The regions that may differ.
     regions: BTreeSet<usize>,
-    /// All blocks below this one are equal.
+    /// All blocks below this one are equal, or belong to an open chunk.
     next_block: u64,
-    chunk: Option<Chunk>,
+    /// The open chunks, oldest first. Their digests arrive in this order, and they are finished in it.
+    chunks: VecDeque<Chunk>,
     /// Whether the service has written since the last tick. The next chunk waits then.
     is_service_busy: bool,
 }
@@ -41,7 +45,7 @@ impl CatchUp {
         Self {
             regions: (0..own.len()).filter(may_differ).collect(),
             next_block: 0,
-            chunk: None,
+            chunks: VecDeque::new(),
             is_service_busy: false,
         }
     }
@@ -61,22 +65,24 @@ impl CatchUp {
 
     pub fn service_wrote(&mut self, extent: &Extent) {
         self.is_service_busy = true;
-        if let Some(chunk) = &mut self.chunk {
+        let is_written =
+            |chunk: &&mut Chunk| chunk.extent.start < extent.end && extent.start < chunk.extent.end;
+        for chunk in self.chunks.iter_mut().filter(is_written) {
             chunk.unequal.retain(|block| !extent.contains(block));
         }
     }
 
     pub fn own_digests(&mut self, digests: Vec<Digest>) {
-        let Some(Chunk { extent, step: Step::Hashing { own, .. }, .. }) = &mut self.chunk else {
-            unreachable!("a chunk waits for its digests");
+        let Some(Chunk { extent, step: Step::Hashing { own, .. }, .. }) = self.chunks.back_mut() else {
+            unreachable!("the newest chunk waits for its digests");
         };
         assert_eq!(digests.len() as u64, block_count(extent));
         *own = Some(digests);
     }
 
     pub fn their_digests(&mut self, digests: Vec<Digest>) -> Result<(), CloseReason> {
-        match &mut self.chunk {
-            Some(Chunk { extent, step: Step::Hashing { theirs: theirs @ None, .. }, .. })
+        match self.chunks.iter_mut().find(|chunk| matches!(chunk.step, Step::Hashing { theirs: None, .. })) {
+            Some(Chunk { extent, step: Step::Hashing { theirs, .. }, .. })
                 if digests.len() as u64 == block_count(extent) =>
             {
                 *theirs = Some(digests);
@@ -93,7 +99,8 @@ impl CatchUp {
         stream: &mut Stream,
         effects: &mut Vec<Effect<D>>,
     ) {
-        let Some(Chunk { unequal, step: Step::Repairing { running_reads }, .. }) = &mut self.chunk else {
+        let chunk = self.chunks.iter_mut().find(|chunk| chunk.extent.contains(&extent.start));
+        let Some(Chunk { unequal, step: Step::Repairing { running_reads }, .. }) = chunk else {
             unreachable!("a chunk waits for its reads");
         };
         *running_reads -= 1;
@@ -104,26 +111,46 @@ impl CatchUp {
         }
     }
 
-    pub fn advance<D>(&mut self, stream: &Stream, image: &mut Image, effects: &mut Vec<Effect<D>>) {
-        if let Some(chunk) = &mut self.chunk {
+    pub fn advance<D>(
+        &mut self,
+        settings: &Settings,
+        stream: &Stream,
+        image: &mut Image,
+        effects: &mut Vec<Effect<D>>,
+    ) {
+        for chunk in &mut self.chunks {
             chunk.advance(stream, image, effects);
         }
-        if let Some(chunk) = self.chunk.take_if(|chunk| chunk.is_repaired()) {
+        while let Some(chunk) = self.chunks.pop_front_if(|chunk| chunk.is_repaired()) {
             self.finish_chunk(&chunk.extent, stream, image, effects);
         }
-        if self.chunk.is_none() && !self.is_service_busy {
+        if !self.is_service_busy && self.has_room(settings, stream) {
             self.begin_chunk(stream, image, effects);
         }
     }
 
+    /// The disk hashes one chunk at a time, because the service's next flush waits for that. A service that fills the
+    /// connection by itself leaves room for only one chunk.
+    fn has_room(&self, settings: &Settings, stream: &Stream) -> bool {
+        self.chunks.back().is_none_or(|newest| {
+            let share = settings.backlog_of_catch_up();
+            !matches!(newest.step, Step::Hashing { own: None, .. })
+                && (self.chunks.len() as u64) < share / settings.layout.chunk_blocks
+                && stream.backlog() <= share
+        })
+    }
+
     fn begin_chunk<D>(&mut self, stream: &Stream, image: &mut Image, effects: &mut Vec<Effect<D>>) {
-        let Some(&region) = self.regions.first() else { return };
-        let first_block = self.next_block.max(image.layout().blocks_of(region).start);
-        let extent = image.layout().chunk_from(first_block).expect("the region has blocks left");
+        let layout = image.layout();
+        let mut open = self.regions.iter().map(|region| layout.blocks_of(*region));
+        let Some(region) = open.find(|blocks| self.next_block < blocks.end) else { return };
+        let first_block = self.next_block.max(region.start);
+        let extent = layout.chunk_from(first_block).expect("the region has blocks left");
+        self.next_block = extent.end;
         stream.send(ToStandby::Compare { first_block }, effects);
         image.hash(stream.link, extent.clone(), effects);
         let step = Step::Hashing { own: None, theirs: None };
-        self.chunk = Some(Chunk { unequal: extent.clone().collect(), extent, step });
+        self.chunks.push_back(Chunk { unequal: extent.clone().collect(), extent, step });
     }
 
     fn finish_chunk<D>(
@@ -133,7 +160,6 @@ impl CatchUp {
         image: &Image,
         effects: &mut Vec<Effect<D>>,
     ) {
-        self.next_block = extent.end;
         let region = image.layout().region_of(extent.start);
         if extent.end < image.layout().blocks_of(region).end {
             return;

@@ -307,7 +307,7 @@ impl Primary {
             if flushes_wait {
                 catch_up.stop_yielding();
             }
-            catch_up.advance(&peer.stream, image, effects);
+            catch_up.advance(&self.settings, &peer.stream, image, effects);
             if catch_up.is_finished() {
                 self.last_flush += 1;
                 peer.stream.send(ToStandby::CaughtUp, effects);
