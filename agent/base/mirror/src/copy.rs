@@ -1,69 +1,140 @@
 //! Makes one directory tree equal to another: contents, holes, hard links, owners, modes, times and extended attributes.
 //!
-//! It compares contents and never trusts times, because writes through `mmap` may not change them. A second pass therefore
-//! reads everything again, but writes only what differs.
+//! A later pass writes only what differs. It reads all files again, except for those that `unchanged` knows to be equal.
 
-use crate::{Context as _, Entry, Error, if_exists};
+use crate::{
+    Context as _, Entry, Error,
+    contents::{Buffers, Files},
+    if_exists,
+    unchanged::{Beginning, EqualFiles, TIME_RESOLUTION},
+};
 use rustix::{
-    fs::{AtFlags, CWD, FileType, Mode, SeekFrom, Timespec, Timestamps, XattrFlags},
+    fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, XattrFlags},
     io::Errno,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{self, File, Metadata},
     io,
-    os::unix::fs::{FileExt as _, MetadataExt as _, lchown},
+    os::unix::fs::{MetadataExt as _, lchown},
     path::{Path, PathBuf},
+    time::Instant,
 };
 
-const PIECE_BYTES: usize = 256 << 10;
 /// The kernel's limit for the value of an extended attribute, and for the list of their names.
 const ATTRIBUTE_BYTES: usize = 64 << 10;
 
-/// Only this process may be able to change `target`.
+/// Copies in a single pass. Only this process may be able to change `target`.
 pub fn mirror(source: &Path, target: &Path, is_cancelled: &dyn Fn() -> bool) -> Result<(), Error> {
-    let mut pass = Pass {
-        is_cancelled,
-        hard_links: BTreeMap::new(),
-        reused_inodes: BTreeSet::new(),
-        wanted: vec![0; PIECE_BYTES],
-        present: vec![0; PIECE_BYTES],
-    };
-    pass.entry(&Entry::existing(source)?, target)
+    Mirror::default().copy(Pass::Last, source, target, is_cancelled)
 }
 
-struct Pass<'a> {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pass {
+    /// The service still runs. The pass does extra work that shortens the last one.
+    Early,
+    Last,
+}
+
+/// Remembers what its early passes have copied, so that the time of the last pass depends on what has changed since.
+#[derive(Clone, Debug, Default)]
+pub struct Mirror {
+    equal: EqualFiles,
+}
+
+impl Mirror {
+    /// Only this process may be able to change `target`.
+    pub fn copy(
+        &mut self,
+        pass: Pass,
+        source: &Path,
+        target: &Path,
+        is_cancelled: &dyn Fn() -> bool,
+    ) -> Result<(), Error> {
+        let began = Instant::now();
+        self.walk(pass, source, target, is_cancelled)?;
+        // What has changed during a long copy would otherwise be left for the last pass.
+        if pass == Pass::Early && began.elapsed() > 2 * TIME_RESOLUTION {
+            self.walk(pass, source, target, is_cancelled)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the number of files that were read.
+    fn walk(
+        &mut self,
+        pass: Pass,
+        source: &Path,
+        target: &Path,
+        is_cancelled: &dyn Fn() -> bool,
+    ) -> Result<u64, Error> {
+        let mut walk = Walk {
+            is_cancelled,
+            equal: &mut self.equal,
+            beginning: (pass == Pass::Early).then(Beginning::examine).flatten(),
+            hard_links: BTreeMap::new(),
+            reused_inodes: BTreeSet::new(),
+            buffers: Buffers::new(),
+            read_files: 0,
+        };
+        walk.entry(&Entry::existing(source)?, target)?;
+        Ok(walk.read_files)
+    }
+}
+
+/// Whether a later change of a file's content would show in its change time.
+#[derive(PartialEq, Eq)]
+enum Content {
+    Watched,
+    Unwatched,
+}
+
+struct Walk<'a> {
     is_cancelled: &'a dyn Fn() -> bool,
+    equal: &'a mut EqualFiles,
+    /// `None` if nothing is added to `equal`.
+    beginning: Option<Beginning>,
     /// The first copy of each file with several names, by its device and inode.
     hard_links: BTreeMap<(u64, u64), PathBuf>,
     /// Files of the target with several names. Each can become the copy of only one file.
     reused_inodes: BTreeSet<u64>,
-    wanted: Vec<u8>,
-    present: Vec<u8>,
+    buffers: Buffers,
+    read_files: u64,
 }
 
-impl Pass<'_> {
+impl Walk<'_> {
     fn entry(&mut self, source: &Entry, target: &Path) -> Result<(), Error> {
         let created = self.create(source, target);
         if (self.is_cancelled)() {
             return Err(Error::Cancelled);
         }
-        created.at("copy", &source.shown)?;
+        let content = created.at("copy", &source.shown)?;
         if source.metadata.is_dir() {
-            let names = source.names()?;
-            for surplus in Entry::existing(target)?.names()?.difference(&names) {
-                remove(&target.join(surplus)).at("update", target)?;
-            }
-            for name in names {
-                if let Some(child) = source.child(&name)? {
-                    self.entry(&child, &target.join(name))?;
-                }
-            }
+            self.children(source, target)?;
         }
-        copy_attributes(source, target).at("copy the attributes of", &source.shown)
+        copy_attributes(source, target).at("copy the attributes of", &source.shown)?;
+        if content == Content::Watched {
+            self.equal.insert(&source.metadata, &fs::symlink_metadata(target).at("read", target)?);
+        }
+        Ok(())
     }
 
-    fn create(&mut self, source: &Entry, target: &Path) -> io::Result<()> {
+    fn children(&mut self, source: &Entry, target: &Path) -> Result<(), Error> {
+        let (names, copy) = (source.names()?, Entry::existing(target)?);
+        for surplus in copy.names()?.difference(&names) {
+            remove(&target.join(surplus)).at("update", target)?;
+        }
+        for name in names {
+            if !self.equal.contains(&source.handle, &copy.handle, &name)
+                && let Some(child) = source.child(&name)?
+            {
+                self.entry(&child, &target.join(name))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn create(&mut self, source: &Entry, target: &Path) -> io::Result<Content> {
         let about = &source.metadata;
         let has_other_names = !about.is_dir() && about.nlink() > 1;
         let is_further_name = has_other_names && self.hard_links.contains_key(&(about.dev(), about.ino()));
@@ -79,67 +150,30 @@ impl Pass<'_> {
             let first =
                 self.hard_links.entry((about.dev(), about.ino())).or_insert_with(|| target.to_owned());
             if first != target {
-                return fs::hard_link(first, target);
+                return fs::hard_link(first, target).map(|()| Content::Unwatched);
             }
         }
         match FileType::from_raw_mode(about.mode()) {
-            FileType::Directory => fs::create_dir_all(target),
-            FileType::RegularFile => self.contents(source, target),
+            FileType::RegularFile => return self.contents(source, target),
+            FileType::Directory => fs::create_dir_all(target)?,
             FileType::Symlink => {
-                Ok(rustix::fs::symlink(rustix::fs::readlinkat(&source.handle, "", Vec::new())?, target)?)
+                rustix::fs::symlink(rustix::fs::readlinkat(&source.handle, "", Vec::new())?, target)?;
             }
-            special => Ok(rustix::fs::mknodat(CWD, target, special, Mode::empty(), about.rdev())?),
+            special => rustix::fs::mknodat(CWD, target, special, Mode::empty(), about.rdev())?,
         }
+        Ok(Content::Unwatched)
     }
 
-    fn contents(&mut self, source: &Entry, target: &Path) -> io::Result<()> {
-        let length = source.metadata.len();
-        let source = File::open(source.path())?;
-        let target = File::options().read(true).write(true).create(true).truncate(false).open(target)?;
-        target.set_len(length)?;
-        let mut offset = 0;
-        loop {
-            offset = next_data(&source, offset)?.min(next_data(&target, offset)?);
-            if offset >= length {
-                return Ok(());
-            }
-            if (self.is_cancelled)() {
-                return Err(io::ErrorKind::Interrupted.into());
-            }
-            let most = (length - offset).min(PIECE_BYTES as u64) as usize;
-            let read = source.read_at(&mut self.wanted[..most], offset)?;
-            if read == 0 {
-                // The service has truncated the file meanwhile.
-                return Ok(());
-            }
-            target.read_exact_at(&mut self.present[..read], offset)?;
-            write_differences(&target, offset, &self.wanted[..read], &self.present[..read])?;
-            offset += read as u64;
-        }
-    }
-}
-
-/// Writes only the blocks that differ, so that small holes stay holes.
-fn write_differences(target: &File, offset: u64, wanted: &[u8], present: &[u8]) -> io::Result<()> {
-    const BLOCK: usize = 4 << 10;
-    let differ: Vec<bool> =
-        wanted.chunks(BLOCK).zip(present.chunks(BLOCK)).map(|(wanted, present)| wanted != present).collect();
-    let mut start = 0;
-    for run in differ.chunk_by(bool::eq) {
-        let end = wanted.len().min(start + run.len() * BLOCK);
-        if run[0] {
-            target.write_all_at(&wanted[start..end], offset + start as u64)?;
-        }
-        start = end;
-    }
-    Ok(())
-}
-
-/// The first offset from this one on that isn't in a hole.
-fn next_data(file: &File, offset: u64) -> io::Result<u64> {
-    match rustix::fs::seek(file, SeekFrom::Data(offset)) {
-        Err(Errno::NXIO) => Ok(u64::MAX),
-        other => Ok(other?),
+    fn contents(&mut self, source: &Entry, target: &Path) -> io::Result<Content> {
+        let files = Files {
+            source: File::open(source.path())?,
+            target: File::options().read(true).write(true).create(true).truncate(false).open(target)?,
+        };
+        let is_watched =
+            self.beginning.as_ref().is_some_and(|beginning| beginning.watch(&files.source, &source.metadata));
+        files.make_equal(source.metadata.len(), &mut self.buffers, self.is_cancelled)?;
+        self.read_files += 1;
+        Ok(if is_watched { Content::Watched } else { Content::Unwatched })
     }
 }
 

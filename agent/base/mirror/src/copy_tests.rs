@@ -1,12 +1,17 @@
 //! Tests what a pass preserves, and which changes a second pass finds.
 
 use super::*;
+use crate::{
+    contents::{PIECE_BYTES, SHARE_BYTES_MIN},
+    unchanged::keeps_change_times,
+};
+use rustix::mm::{MapFlags, ProtFlags, mmap};
 use std::{
     ffi::OsStr,
     fs::Permissions,
     os::unix::{
         ffi::OsStrExt as _,
-        fs::{PermissionsExt as _, symlink},
+        fs::{FileExt as _, PermissionsExt as _, symlink},
     },
     time::{Duration, UNIX_EPOCH},
 };
@@ -195,4 +200,60 @@ fn a_pass_is_cancelled_within_a_file() {
     let trees = Trees::new();
     trees.write("table", "data");
     mirror(&trees.source, &trees.target, &|| trees.target.join("table").exists()).unwrap_err();
+}
+
+#[test]
+fn the_shares_of_a_large_file_cover_all_of_it() {
+    let trees = Trees::new();
+    let (file, length) = (trees.write("table", ""), 2 * SHARE_BYTES_MIN + 5_000);
+    file.set_len(length).unwrap();
+    trees.mirror_and_compare();
+    // The last byte of each piece and the first of the next, wherever a share ends.
+    for offset in (PIECE_BYTES as u64..length).step_by(PIECE_BYTES).chain([1, length - 1]) {
+        file.write_all_at(b"ab", offset - 1).unwrap();
+    }
+    trees.mirror_and_compare();
+}
+
+/// Maps the first byte of a file until the process exits, and returns a function that writes it. No descriptor stays open.
+fn map(path: &Path) -> impl Fn(u8) + use<> {
+    let file = File::options().read(true).write(true).open(path).unwrap();
+    let access = ProtFlags::READ | ProtFlags::WRITE;
+    // SAFETY: a new mapping, which nothing else uses.
+    let byte = unsafe { mmap(std::ptr::null_mut(), 1, access, MapFlags::SHARED, file, 0) }.unwrap();
+    // SAFETY: the mapping is never removed, and the file isn't truncated.
+    move |value| unsafe { byte.cast::<u8>().write_volatile(value) }
+}
+
+#[test]
+fn the_last_pass_reads_only_what_may_have_changed() {
+    let trees = Trees::new();
+    let (source, target) = (|name| trees.source.join(name), |name| trees.target.join(name));
+    let time = UNIX_EPOCH + Duration::from_secs(1_000);
+    let untouched = ["untouched", "deep/down/untouched"];
+    let changed =
+        ["open", "mapped", "mapped-later", "rewritten", "mode", "copy", "a/same", "b/same", "linked"];
+    for name in untouched.iter().chain(&changed) {
+        trees.write(name, name).set_modified(time).unwrap();
+    }
+    let _open = File::options().write(true).open(source("open")).unwrap();
+    let write_mapped = map(&source("mapped"));
+    write_mapped(b'1');
+    std::thread::sleep(TIME_RESOLUTION + Duration::from_millis(1_100));
+    let mut mirror = Mirror::default();
+    mirror.copy(Pass::Early, &trees.source, &trees.target, &|| false).unwrap();
+
+    write_mapped(b'2');
+    map(&source("mapped-later"))(b'2');
+    trees.write("rewritten", "REWRITTEN").set_modified(time).unwrap();
+    fs::set_permissions(source("mode"), Permissions::from_mode(0o604)).unwrap();
+    fs::remove_file(target("copy")).unwrap();
+    for (from, to) in [("a", "c"), ("b", "a"), ("c", "b")] {
+        fs::rename(source(from), source(to)).unwrap();
+    }
+    fs::hard_link(source("linked"), source("second-name")).unwrap();
+    let read = mirror.walk(Pass::Last, &trees.source, &trees.target, &|| false).unwrap();
+    assert_equal(&trees.source, &trees.target);
+    let skipped = if keeps_change_times(&File::open(&trees.source).unwrap()) { untouched.len() } else { 0 };
+    assert_eq!(read as usize, changed.len() + untouched.len() - skipped);
 }

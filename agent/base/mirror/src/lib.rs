@@ -1,10 +1,13 @@
 //! Copies and measures a directory tree that a running service may change.
 
+mod contents;
 mod copy;
 pub mod marks;
+mod unchanged;
 mod walk;
+mod writers;
 
-pub use copy::mirror;
+pub use copy::{Mirror, Pass, mirror};
 pub use walk::{Entry, add_to_summary, summarize};
 
 use rustix::fs::{Mode, OFlags};

@@ -10,7 +10,7 @@ mod sync_tree;
 
 pub use features::{CloneArgs, Features};
 pub use process_handle::ProcessHandle;
-pub use sync_tree::sync_tree;
+pub use sync_tree::{sync_tree, write_back};
 
 /// Converts the result of a system call that returns -1 for an error.
 pub fn checked<T: Into<i64> + Copy>(result: T) -> std::io::Result<T> {

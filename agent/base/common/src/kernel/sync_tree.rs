@@ -55,10 +55,22 @@ fn if_accessible<T>(result: Result<T, Errno>) -> io::Result<Option<T>> {
     }
 }
 
-/// Unlike fsync(2), this doesn't flush the disk's cache once more for each file.
 fn check_writes(file: &File) -> io::Result<()> {
+    sync_pages(file, libc::SYNC_FILE_RANGE_WAIT_BEFORE)
+}
+
+/// Returns once each page of the file that was dirty has been clean. That doesn't make the file durable.
+pub fn write_back(file: &File) -> io::Result<()> {
+    sync_pages(
+        file,
+        libc::SYNC_FILE_RANGE_WAIT_BEFORE | libc::SYNC_FILE_RANGE_WRITE | libc::SYNC_FILE_RANGE_WAIT_AFTER,
+    )
+}
+
+/// Unlike fsync(2), this doesn't flush the disk's cache once more for each file.
+fn sync_pages(file: &File, flags: libc::c_uint) -> io::Result<()> {
     // SAFETY: numbers only.
-    if unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WAIT_BEFORE) } == 0 {
+    if unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, flags) } == 0 {
         return Ok(());
     }
     let error = io::Error::last_os_error();

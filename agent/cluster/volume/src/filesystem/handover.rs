@@ -15,7 +15,7 @@ use holdfast_common::{
     mounts::{self, volume::BYTES_PER_INODE},
     user::User,
 };
-use holdfast_mirror::{mirror, summarize};
+use holdfast_mirror::{Mirror, Pass, summarize};
 use std::{
     fs::{self, File, Permissions},
     io,
@@ -59,15 +59,16 @@ impl Worker {
         let is_cancelled = || self.is_cancelled();
         let wanted = self.state().orders.also.clone();
         let further = self.new_directories(&wanted)?;
-        let copy = || {
-            self.copy_or_create(self.path(), &data, &is_cancelled)?;
-            self.copy_further(root, &further, &is_cancelled)
+        let mut mirror = Mirror::default();
+        let mut copy = |pass| {
+            self.copy_or_create(&mut mirror, pass, self.path(), &data, &is_cancelled)?;
+            self.copy_further(&mut mirror, pass, root, &further, &is_cancelled)
         };
-        copy()?;
+        copy(Pass::Early)?;
         self.state().progress.is_copied = true;
         self.wait_until(|orders| orders.service_is_stopped)?;
         self.retry(|| self.check_no_writers(&further))?;
-        copy()?;
+        copy(Pass::Last)?;
         self.finish_further(root, &further)?;
         self.state().progress.is_filled = true;
         self.wait_until(|orders| orders.system == Some(system) && orders.task != Task::Retire)?;
@@ -82,13 +83,15 @@ impl Worker {
 
     pub(super) fn copy_or_create(
         &self,
+        mirror: &mut Mirror,
+        pass: Pass,
         source: &Path,
         target: &Path,
         is_cancelled: &dyn Fn() -> bool,
     ) -> Result<(), Error> {
         host::check_directory(source)?;
         if source.try_exists().at("read", source)? {
-            return Ok(mirror(source, target, is_cancelled)?);
+            return Ok(mirror.copy(pass, source, target, is_cancelled)?);
         }
         let name = self.state().orders.user.clone();
         let user = name.and_then(|name| User::find(&name));
@@ -109,13 +112,13 @@ impl Worker {
         let mut returns = self.begin_returns(root, &further)?;
         returns.push(Return::begin(&self.run, host::path_of(root).join(DATA), self.path())?);
         let is_cancelled = || self.is_cancelled() || self.state().orders.task != Task::GiveBack;
-        let copy = || returns.iter().try_for_each(|one| one.copy(&is_cancelled));
-        copy()?;
+        let mut copy = |pass| returns.iter_mut().try_for_each(|one| one.copy(pass, &is_cancelled));
+        copy(Pass::Early)?;
         self.state().progress.is_copied = true;
         self.wait_until(|orders| orders.service_is_stopped || orders.task != Task::GiveBack)?;
         self.check_no_writers(&further)?;
         self.withdraw_from_service()?;
-        copy()?;
+        copy(Pass::Last)?;
         returns.iter().try_for_each(|one| one.finish(&self.run))?;
         self.state().progress.mount = MountState::GivenBack;
         Ok(())
@@ -139,6 +142,7 @@ pub(super) struct Return {
     /// Where the source is mounted.
     point: PathBuf,
     staging: Staging,
+    mirror: Mirror,
 }
 
 impl Return {
@@ -148,15 +152,16 @@ impl Return {
         }
         let staging = Staging::create(point)?;
         host::check_space(&staging.path, space_for(summarize(&source)?))?;
-        Ok(Self { source, point: point.to_owned(), staging })
+        Ok(Self { source, point: point.to_owned(), staging, mirror: Mirror::default() })
     }
 
     fn target(&self) -> PathBuf {
         host::path_of(&self.staging.directory).join(DATA)
     }
 
-    pub(super) fn copy(&self, is_cancelled: &dyn Fn() -> bool) -> Result<(), Error> {
-        mirror(&self.source, &self.target(), is_cancelled)?;
+    pub(super) fn copy(&mut self, pass: Pass, is_cancelled: &dyn Fn() -> bool) -> Result<(), Error> {
+        let target = self.target();
+        self.mirror.copy(pass, &self.source, &target, is_cancelled)?;
         holdfast_common::kernel::sync_tree(&self.staging.directory).at("sync", &self.staging.path)
     }
 

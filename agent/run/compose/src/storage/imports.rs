@@ -1,13 +1,13 @@
 //! Copies volumes and directories into the data, and records how far an adoption has come. Sources are never changed.
 
-use super::{Adoption, Record, Storage, VERSION, is_empty};
+use super::{Adoption, Record, Storage, VERSION, is_empty, sync};
 use crate::{
     Error, checksum,
     project::{ANONYMOUS, Choice, Import, Project, Source, is_within, overlap},
 };
 use cluster_core::ledger::{DirectorySummary, FoundDirectory};
 use holdfast_common::mounts::volume::{BYTES_PER_INODE, SpaceRequests};
-use holdfast_mirror::{Context as _, marks, mirror};
+use holdfast_mirror::{Context as _, Pass, marks};
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -159,7 +159,7 @@ impl Storage {
     }
 
     /// One pass of a copy. A later pass writes only what has changed.
-    pub fn copy_in(&mut self, path: &str, source: &Path) -> Result<(), Error> {
+    pub fn copy_in(&mut self, pass: Pass, path: &str, source: &Path) -> Result<(), Error> {
         let source_name = source.display().to_string();
         let source = source.canonicalize().map_err(|_| Error::SourceMissing(source_name.clone()))?;
         let target = self.root.join(path);
@@ -174,7 +174,9 @@ impl Storage {
             self.save()?;
         }
         target.parent().map_or(Ok(()), fs::create_dir_all).at("create", &target)?;
-        Ok(mirror(&source, &target, &|| false)?)
+        self.mirror.copy(pass, &source, &target, &|| false)?;
+        // Otherwise the services would be stopped while the whole copy is written to the disks.
+        if pass == Pass::Early { sync(&target) } else { Ok(()) }
     }
 
     pub fn note_failed_adoption(&mut self, project: &Project, why: &str) -> Result<(), Error> {

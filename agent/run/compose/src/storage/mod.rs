@@ -22,7 +22,7 @@ use crate::{
     plan::Plan,
     project::{Import, MountKind, Project, Source, decode_versioned, is_within},
 };
-use holdfast_mirror::{Context as _, if_exists};
+use holdfast_mirror::{Context as _, Mirror, if_exists};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -114,6 +114,8 @@ pub struct Storage {
     saved: Record,
     /// The copy of each edited read-only file. Further edits of the file replace that copy, so that copies don't pile up.
     edit_copies: BTreeMap<PathBuf, PathBuf>,
+    /// Knows the early passes of the incomplete copies.
+    mirror: Mirror,
 }
 
 fn read_record(root: &Path) -> Result<Record, Error> {
@@ -131,7 +133,13 @@ impl Storage {
         fs::set_permissions(root, Permissions::from_mode(0o700)).at("protect", root)?;
         let root = root.canonicalize().at("read", root)?;
         let record = read_record(&root)?;
-        Ok(Self { root, saved: record.clone(), record, edit_copies: BTreeMap::new() })
+        Ok(Self {
+            root,
+            saved: record.clone(),
+            record,
+            edit_copies: BTreeMap::new(),
+            mirror: Mirror::default(),
+        })
     }
 
     #[must_use]
@@ -286,6 +294,7 @@ impl Storage {
         for path in std::mem::take(&mut self.record.copying) {
             sync(&self.root.join(path))?;
         }
+        self.mirror = Mirror::default();
         self.begin_use(plan);
         self.note_loans(project);
         if project.original.is_some() {

@@ -11,7 +11,7 @@ use holdfast_compose::{
     project::{Import, Project, Source},
     storage::Storage,
 };
-use holdfast_mirror::marks;
+use holdfast_mirror::{Pass, marks};
 use std::{fs, path::PathBuf};
 
 impl Provider {
@@ -23,7 +23,7 @@ impl Provider {
         .await
     }
 
-    pub(super) async fn copy_in(&self, project: &Project) -> Result<(), Error> {
+    pub(super) async fn copy_in(&self, pass: Pass, project: &Project) -> Result<(), Error> {
         for (path, Import { source, replaces, .. }) in self.pending_imports(project).await? {
             let directory = self.directory_of(&source).await?;
             let is_outdated = replaces.is_none()
@@ -33,7 +33,7 @@ impl Provider {
                 if is_outdated {
                     storage.check_outdated_import(&project, &source)?;
                 }
-                storage.copy_in(&path, &directory)
+                storage.copy_in(pass, &path, &directory)
             };
             self.with_storage(copy).await?;
         }

@@ -25,6 +25,7 @@ use holdfast_compose::{
     project::Project,
     storage::{Seed, Storage, is_empty},
 };
+use holdfast_mirror::Pass;
 use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -99,7 +100,7 @@ impl Provider {
         if self.awaits_adoption(&plan.version.project).await? {
             say("copying the data of the running project");
         }
-        self.copy_in(&plan.version.project).await
+        self.copy_in(Pass::Early, &plan.version.project).await
     }
 
     /// The plan of a new instance, with the data in its places.
@@ -214,6 +215,8 @@ impl Provider {
             self.provide_mounts(plan, &all).await?;
             self.create_missing(plan).await?;
         }
+        // `prepare` was another process, so this one doesn't know yet which files are equal.
+        self.copy_in(Pass::Early, project).await?;
         let originals = original::find(self.docker(), &project.name).await?;
         say("stopping the original containers, and copying what they have written since");
         let takeover = async {
@@ -246,7 +249,7 @@ impl Provider {
         plan: &Arc<Plan>,
         services: &BTreeSet<String>,
     ) -> Result<BTreeSet<String>, Error> {
-        self.copy_in(&plan.version.project).await?;
+        self.copy_in(Pass::Last, &plan.version.project).await?;
         self.carry_edits(&plan.version.project).await?;
         let fresh = self.provide_mounts(plan, services).await?;
         let (planned, services) = (plan.clone(), services.clone());

@@ -19,7 +19,7 @@ use cluster_core::{
     ledger::{MountState, VolumeSpec, VolumeUsage},
 };
 use holdfast_common::mounts;
-use holdfast_mirror::summarize;
+use holdfast_mirror::{Mirror, Pass, summarize};
 use std::{
     collections::BTreeMap,
     fs::{self, File},
@@ -87,13 +87,15 @@ impl Worker {
     /// One pass. Only `finish_further` makes the copies valid.
     pub(super) fn copy_further(
         &self,
+        mirror: &mut Mirror,
+        pass: Pass,
         root: &File,
         new: &Directories,
         is_cancelled: &dyn Fn() -> bool,
     ) -> Result<(), Error> {
         let store = Store::in_root(&host::path_of(root));
         new.iter().try_for_each(|(path, point)| {
-            self.copy_or_create(point, &store.unfinished(path)?, is_cancelled)
+            self.copy_or_create(mirror, pass, point, &store.unfinished(path)?, is_cancelled)
         })?;
         holdfast_common::kernel::sync_tree(root).to("sync the volume")
     }
@@ -155,11 +157,12 @@ impl Worker {
     }
 
     fn add_further(&self, root: &File, orders: &VolumeOrders, new: &Directories) -> Result<(), Error> {
-        let copy = || self.copy_further(root, new, &|| self.is_withdrawn(orders));
-        copy()?;
+        let mut mirror = Mirror::default();
+        let mut copy = |pass| self.copy_further(&mut mirror, pass, root, new, &|| self.is_withdrawn(orders));
+        copy(Pass::Early)?;
         self.while_service_is_stopped(orders, || {
             new.values().try_for_each(|point| check_no_writer(point))?;
-            copy()?;
+            copy(Pass::Last)?;
             let finished = self.finish_further(root, new);
             finished.and(self.complete_mounts())
         })
@@ -167,12 +170,12 @@ impl Worker {
 
     fn remove_further(&self, root: &File, orders: &VolumeOrders, surplus: &Directories) -> Result<(), Error> {
         let store = Store::in_root(&host::path_of(root));
-        let returns = self.begin_returns(root, surplus)?;
-        let copy = || returns.iter().try_for_each(|one| one.copy(&|| self.is_withdrawn(orders)));
-        copy()?;
+        let mut returns = self.begin_returns(root, surplus)?;
+        let is_withdrawn = || self.is_withdrawn(orders);
+        returns.iter_mut().try_for_each(|one| one.copy(Pass::Early, &is_withdrawn))?;
         self.while_service_is_stopped(orders, || {
             surplus.values().try_for_each(|point| check_no_writer(point))?;
-            copy()?;
+            returns.iter_mut().try_for_each(|one| one.copy(Pass::Last, &is_withdrawn))?;
             for (path, one) in surplus.keys().zip(&returns) {
                 // The host has the files before the volume forgets them.
                 let returned = one.finish(&self.run).and_then(|()| store.discard(path));

@@ -9,6 +9,7 @@ use crate::{
     project::{Choice, Decision, Import, Original, Source},
     testing::{bind, plan, read_only, site, version, volume},
 };
+use holdfast_mirror::Pass;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -81,11 +82,11 @@ fn an_interrupted_adoption_is_repeated_and_a_finished_one_never() {
     assert!(matches!(host.pending(project, "n2"), Err(Error::DataElsewhere { .. })));
     host.write("data/volumes/db/earlier", "kept");
     host.write("old/table", "one");
-    host.open().copy_in("volumes/db", &host.path("old")).unwrap();
+    host.open().copy_in(Pass::Early, "volumes/db", &host.path("old")).unwrap();
 
     host.write("old/table", "two");
     assert_eq!(host.pending(project, "n1").unwrap(), 1);
-    host.open().copy_in("volumes/db", &host.path("old")).unwrap();
+    host.open().copy_in(Pass::Last, "volumes/db", &host.path("old")).unwrap();
     assert!(host.open().awaits_start(project), "only a start completes the copy");
     assert!(!host.start(&plan).unwrap());
     assert!(!host.open().awaits_start(project));
@@ -95,13 +96,19 @@ fn an_interrupted_adoption_is_repeated_and_a_finished_one_never() {
     );
     assert_eq!(host.pending(project, "n2").unwrap(), 0);
     assert!(!host.open().awaits_adoption(project));
-    assert!(matches!(host.open().copy_in("volumes", &host.path("old")), Err(Error::TargetFilled { .. })));
+    assert!(matches!(
+        host.open().copy_in(Pass::Last, "volumes", &host.path("old")),
+        Err(Error::TargetFilled { .. })
+    ));
 }
 
 #[test]
 fn a_missing_source_is_no_empty_one() {
     let host = Host::new();
-    assert!(matches!(host.open().copy_in("volumes/db", &host.path("old")), Err(Error::SourceMissing(_))));
+    assert!(matches!(
+        host.open().copy_in(Pass::Last, "volumes/db", &host.path("old")),
+        Err(Error::SourceMissing(_))
+    ));
 }
 
 #[test]
@@ -152,7 +159,7 @@ fn data_of_a_deleted_workload_is_replaced_only_by_a_newer_source() {
             && storage.pending_imports(project, "shop", "n1").unwrap().len() == 1
     );
     host.write("old/table", "newer");
-    storage.copy_in("volumes/db", &host.path("old")).unwrap();
+    storage.copy_in(Pass::Last, "volumes/db", &host.path("old")).unwrap();
     storage.commit(&plan).unwrap();
     assert_eq!(host.read("data/volumes/db/table"), "newer");
     assert_eq!(host.read("data/volumes/db.kept-1/table"), "of the deleted workload");

@@ -15,7 +15,7 @@ fn a_rollback_keeps_a_file_that_was_written_during_the_adoption() {
     let host = Host::new();
     let adoption = with_notes(&host, "at the apply", "first");
     let update = with_notes(&host, "at the stop", "first");
-    host.open().copy_in("project/notes", &host.path("shop/notes")).unwrap();
+    host.open().copy_in(Pass::Last, "project/notes", &host.path("shop/notes")).unwrap();
     host.start(&adoption).unwrap();
     host.write("data/project/notes", "of the service");
     for plan in [&update, &adoption, &update] {
@@ -137,7 +137,7 @@ fn an_announced_import_is_carried_out_once_or_fails() {
     host.write("old/table", "of the host");
     let mut storage = host.open();
     assert_eq!(storage.pending_imports(&update.version.project, "shop", "n1").unwrap().len(), 1);
-    storage.copy_in("volumes/db", &host.path("old")).unwrap();
+    storage.copy_in(Pass::Last, "volumes/db", &host.path("old")).unwrap();
     assert_eq!(pending(&update).unwrap(), 1);
     host.start(&update).unwrap();
     assert_eq!(pending(&update).unwrap(), 0);

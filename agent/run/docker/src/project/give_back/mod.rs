@@ -22,7 +22,7 @@ use holdfast_compose::{
     storage::{Storage, sync},
     translate::outside_sources,
 };
-use holdfast_mirror::{Context as _, mirror};
+use holdfast_mirror::{Context as _, Mirror, Pass};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,
@@ -47,6 +47,7 @@ pub struct GiveBack {
     definitions: Vec<PathBuf>,
     /// Whether Compose had containers of the project on this host before.
     had_containers: bool,
+    mirror: Mirror,
     pub caveats: Vec<Caveat>,
 }
 
@@ -159,15 +160,20 @@ impl GiveBack {
             services,
             definitions: definitions_of(request),
             had_containers: !earlier.is_empty(),
+            mirror: Mirror::default(),
             caveats,
         })
     }
 
-    /// One pass of the copies, each beside its destination. Blocks.
-    pub fn copy(&self) -> Result<(), ProjectError> {
+    /// Makes the copies, each beside its destination, while the workload may still run. Blocks.
+    pub fn copy(&mut self) -> Result<(), ProjectError> {
+        self.make_pass(Pass::Early)
+    }
+
+    fn make_pass(&mut self, pass: Pass) -> Result<(), ProjectError> {
         for (destination, source) in &self.sources {
             destination.parent().map_or(Ok(()), fs::create_dir_all).at("create", destination)?;
-            mirror(source, &staging(destination), &|| false)?;
+            self.mirror.copy(pass, source, &staging(destination), &|| false)?;
             sync(&staging(destination))?;
         }
         Ok(())
@@ -175,7 +181,7 @@ impl GiveBack {
 
     /// Makes the last pass, and puts the copies in place. The workload must be stopped. Returns what they have replaced.
     pub fn finish(&mut self, node: &str) -> Result<Vec<PathBuf>, ProjectError> {
-        self.copy()?;
+        self.make_pass(Pass::Last)?;
         let mut kept = Vec::new();
         for destination in self.sources.keys() {
             let written = keep_definitions(&self.definitions, destination)?;
