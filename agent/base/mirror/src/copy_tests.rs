@@ -215,6 +215,35 @@ fn the_shares_of_a_large_file_cover_all_of_it() {
     trees.mirror_and_compare();
 }
 
+/// A pass relies only on the change times of older files, and compares them in whole seconds.
+fn let_files_settle() {
+    std::thread::sleep(TIME_RESOLUTION + Duration::from_millis(1_100));
+}
+
+#[test]
+fn a_copy_that_still_has_a_former_name_is_compared_again() {
+    let trees = Trees::new();
+    let state = trees.source.join("state");
+    trees.write("backup", "first");
+    fs::hard_link(trees.source.join("backup"), &state).unwrap();
+    trees.mirror_and_compare();
+    fs::remove_file(&state).unwrap();
+    trees.write("state", "second");
+    let_files_settle();
+    // The first question comes before the directory is listed, and the second before `state` is opened.
+    let questions = std::cell::Cell::new(0);
+    let remove_state = || {
+        questions.update(|count| count + 1);
+        questions.get() == 2 && fs::remove_file(&state).is_err()
+    };
+    let mut mirror = Mirror::default();
+    mirror.walk(Pass::Early, &trees.source, &trees.target, &remove_state).unwrap();
+    assert_eq!(trees.copy_of("backup").nlink(), 2);
+    trees.write("state", "third");
+    mirror.copy(Pass::Last, &trees.source, &trees.target, &|| false).unwrap();
+    assert_equal(&trees.source, &trees.target);
+}
+
 /// Maps the first byte of a file until the process exits, and returns a function that writes it. No descriptor stays open.
 fn map(path: &Path) -> impl Fn(u8) + use<> {
     let file = File::options().read(true).write(true).open(path).unwrap();
@@ -239,7 +268,7 @@ fn the_last_pass_reads_only_what_may_have_changed() {
     let _open = File::options().write(true).open(source("open")).unwrap();
     let write_mapped = map(&source("mapped"));
     write_mapped(b'1');
-    std::thread::sleep(TIME_RESOLUTION + Duration::from_millis(1_100));
+    let_files_settle();
     let mut mirror = Mirror::default();
     mirror.copy(Pass::Early, &trees.source, &trees.target, &|| false).unwrap();
 

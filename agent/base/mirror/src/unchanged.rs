@@ -61,7 +61,10 @@ struct EqualPair {
 impl EqualFiles {
     /// `source` must be from before the file was read, and `copy` from after its last change.
     pub fn insert(&mut self, source: &Metadata, copy: &Metadata) {
-        self.0.insert(EqualPair { source: Version::of(source), copy: Version::of(copy) });
+        // A later pass would write another file's content through the copy's other name.
+        if copy.nlink() == 1 {
+            self.0.insert(EqualPair { source: Version::of(source), copy: Version::of(copy) });
+        }
     }
 
     /// Whether the files with this name in the two directories are still equal.
