@@ -1,7 +1,7 @@
 //! Moves the service's files from a plain directory into the volume, and back. The first pass runs beside the service, and
 //! the last one while it is stopped. The source is never deleted.
 
-use super::{DATA, Worker, further::Directories, mount, original};
+use super::{DATA, Worker, further::Directories, mount, original::check_no_writer};
 use crate::{
     error::{Context as _, Error, if_exists},
     host, say,
@@ -204,23 +204,4 @@ fn keep_if_filled(path: &Path) -> Result<Option<PathBuf>, Error> {
     let is_filled =
         if_exists(fs::read_dir(path)).at("list", path)?.is_some_and(|mut entries| entries.next().is_some());
     is_filled.then(|| host::keep_aside(path)).transpose()
-}
-
-/// A process that Holdfast doesn't run would continue to write to the old files.
-pub(super) fn check_no_writer(directory: &Path) -> Result<(), Error> {
-    for pid in original::processes().to("list the processes")? {
-        for descriptor in fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten() {
-            let Some(path) = fs::read_link(descriptor.path()).ok().filter(|path| path.starts_with(directory))
-            else {
-                continue;
-            };
-            let writes = descriptor.metadata().is_ok_and(|link| link.mode() & libc::S_IWUSR != 0);
-            // In a container, the same path may be another file.
-            let identity = |path: &Path| fs::metadata(path).ok().map(|about| (about.dev(), about.ino()));
-            if writes && identity(&path).is_some_and(|own| Some(own) == identity(&descriptor.path())) {
-                return Err(Error::InUse { pid, path });
-            }
-        }
-    }
-    Ok(())
 }

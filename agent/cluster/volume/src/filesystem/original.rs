@@ -1,5 +1,6 @@
 //! Finds the processes and containers that still use the original of an adopted directory.
 
+use crate::error::{Context as _, Error};
 use cluster_core::ledger::VolumeReport;
 use holdfast_common::mounts;
 use std::{
@@ -9,8 +10,40 @@ use std::{
     path::{Path, PathBuf},
 };
 
-pub fn processes() -> io::Result<impl Iterator<Item = u32>> {
+fn processes() -> io::Result<impl Iterator<Item = u32>> {
     Ok(fs::read_dir("/proc")?.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok()))
+}
+
+/// A process that Holdfast doesn't run would continue to write to the old files.
+pub(super) fn check_no_writer(directory: &Path) -> Result<(), Error> {
+    for pid in processes().to("list the processes")? {
+        if let Some(path) = open_for_writing(pid, directory).or_else(|| mapped_for_writing(pid, directory)) {
+            return Err(Error::InUse { pid, path });
+        }
+    }
+    Ok(())
+}
+
+fn open_for_writing(pid: u32, directory: &Path) -> Option<PathBuf> {
+    fs::read_dir(format!("/proc/{pid}/fd")).ok()?.flatten().find_map(|descriptor| {
+        let path = fs::read_link(descriptor.path()).ok().filter(|path| path.starts_with(directory))?;
+        let writes = descriptor.metadata().is_ok_and(|link| link.mode() & libc::S_IWUSR != 0);
+        // In a container, the same path may be another file.
+        let identity = |path: &Path| fs::metadata(path).ok().map(|about| (about.dev(), about.ino()));
+        (writes && identity(&path)? == identity(&descriptor.path())?).then_some(path)
+    })
+}
+
+/// A mapping stays when its descriptor is closed.
+fn mapped_for_writing(pid: u32, directory: &Path) -> Option<PathBuf> {
+    let mappings = fs::read(format!("/proc/{pid}/maps")).ok()?;
+    String::from_utf8_lossy(&mappings).lines().find_map(|mapping| {
+        let mut fields = mapping.splitn(6, ' ');
+        fields.nth(1).filter(|permissions| permissions.contains('w') && permissions.ends_with('s'))?;
+        let inode: u64 = fields.nth(2)?.parse().ok()?;
+        let path = Path::new(fields.next()?.trim_start());
+        (path.starts_with(directory) && fs::metadata(path).ok()?.ino() == inode).then(|| path.to_owned())
+    })
 }
 
 /// Those with an open file, their working directory or a mount in `kept`. Of those that share a mount, only the first is named.
@@ -96,6 +129,23 @@ mod tests {
             assert_eq!(container_of(&group), Some("0123456789ab"));
         }
         assert_eq!(container_of("0::/system.slice/nginx.service\n"), None);
+    }
+
+    #[test]
+    fn a_writable_mapping_without_a_descriptor_is_found() {
+        use rustix::mm::{MapFlags, ProtFlags, mmap};
+        let place = tempfile::tempdir().unwrap();
+        let directory = place.path().canonicalize().unwrap();
+        let path = directory.join("a counter");
+        fs::write(&path, "0").unwrap();
+        let found_with = |access| {
+            let file = fs::File::options().read(true).write(true).open(&path).unwrap();
+            // SAFETY: a new mapping, which is never used.
+            unsafe { mmap(std::ptr::null_mut(), 1, access, MapFlags::SHARED, file, 0) }.unwrap();
+            mapped_for_writing(std::process::id(), &directory)
+        };
+        assert_eq!(found_with(ProtFlags::READ), None);
+        assert_eq!(found_with(ProtFlags::READ | ProtFlags::WRITE), Some(path.clone()));
     }
 
     #[test]

@@ -7,8 +7,10 @@ pub mod store;
 
 use super::{
     Worker,
-    handover::{Return, check_no_writer, space_in_volume},
-    mount, owners,
+    handover::{Return, space_in_volume},
+    mount,
+    original::check_no_writer,
+    owners,
 };
 use crate::{
     error::{Context as _, Error},
