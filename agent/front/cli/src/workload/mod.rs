@@ -243,8 +243,8 @@ async fn delete(
             "holdfast: warning: the ordered restore of {name} is cancelled, so its data is still that from before"
         );
     }
-    // A project that was given back is stopped.
-    if !known.stopped && known.spec.as_ref().is_some_and(|spec| spec.compose.is_some()) {
+    // A project doesn't run after a give-back or a failed adoption.
+    if known.running > 0 && known.spec.as_ref().is_some_and(|spec| spec.compose.is_some()) {
         eprintln!(
             "holdfast: to return {name} to Compose with its present data, apply it again, and run `holdfast workload \
              give-back`. `docker compose up -d --force-recreate` starts it with the data from before its adoption"

@@ -57,6 +57,9 @@ struct Record {
     /// Release 0.3 has recorded none.
     #[serde(skip_serializing_if = "last_use::LastUse::is_unknown")]
     last_use: last_use::LastUse,
+    /// The use by a version that has started, and that replaces `last_use` once it is confirmed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    on_trial: Option<last_use::LastUse>,
     /// Where a give-back has put the anonymous volumes. `docker compose down` leaves them behind without any other reference.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     returned: BTreeMap<String, Import>,

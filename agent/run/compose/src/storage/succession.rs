@@ -40,11 +40,12 @@ impl Storage {
         if matches!(self.record.adoption, Adoption::GivenBack { .. }) {
             return false;
         }
+        let present_use = self.record.on_trial.as_ref().unwrap_or(&self.record.last_use);
         let mut imports = project.imports.iter();
         imports.any(|(path, import)| self.replaces(import) || !self.was_used(path))
             || !self.record.returned.is_empty()
             || !self.pending_edits(project).is_empty()
-            || !(self.record.last_use.is_unknown() || self.record.last_use.has_mounts_of(project))
+            || !(present_use.is_unknown() || present_use.has_mounts_of(project))
     }
 
     /// Called before the containers of the plan start. An update that exchanges data as the operator has chosen can still be
@@ -53,6 +54,8 @@ impl Storage {
         let project = &plan.version.project;
         if self.record.last_use.id != project.id || self.valid_choice(project).is_open() {
             self.note_use(plan);
+        } else {
+            self.record.on_trial = Some(LastUse::of(plan));
         }
     }
 
@@ -65,6 +68,7 @@ impl Storage {
 
     fn note_use(&mut self, plan: &Plan) {
         self.record.last_use = LastUse::of(plan);
+        self.record.on_trial = None;
         self.record.replaced.extend(plan.version.project.decision.iter().map(|decision| decision.id.clone()));
     }
 

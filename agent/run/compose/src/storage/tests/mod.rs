@@ -284,6 +284,7 @@ fn a_record_of_format_1_is_read_whole_and_a_damaged_one_is_no_new_one() {
         include_str!("../../../fixtures/record-1-with-read-only.json"),
         include_str!("../../../fixtures/record-1-with-carried.json"),
         include_str!("../../../fixtures/record-1-with-not-given-back.json"),
+        include_str!("../../../fixtures/record-1-with-on-trial.json"),
     ] {
         host.write("data/holdfast.json", stored);
         assert_eq!(serde_json::to_value(&host.open().record).unwrap(), stored.parse::<Value>().unwrap());

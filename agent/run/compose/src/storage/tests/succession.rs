@@ -94,9 +94,15 @@ fn a_version_with_other_services_mounts_or_imports_awaits_a_start() {
     };
     imported.version.project.imports.insert("volumes/db".to_owned(), import);
     append(&host, &database(&host, "web", &[]), "1");
-    for plan in
-        [database(&host, "store", &[]), database(&host, "web", &[]), with_volume(&host, "db"), imported]
-    {
+    // No start is confirmed, so the last version stays on trial.
+    let exchanged = chosen(with_volume(&host, "other"), Choice::Host);
+    for plan in [
+        database(&host, "store", &[]),
+        database(&host, "web", &[]),
+        with_volume(&host, "db"),
+        imported,
+        exchanged,
+    ] {
         assert!(awaits(&plan));
         host.start(&plan).unwrap();
         assert!(!awaits(&plan));
