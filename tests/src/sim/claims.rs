@@ -92,10 +92,13 @@ impl World {
     /// The checkers of commits and flushes notice if the next host lacks any.
     fn expect_failover(&mut self, name: &str, host: NodeId) {
         self.stats.protected_losses += 1;
+        let mut followers = self.options.services_with_volumes().get(1..).unwrap_or_default().to_vec();
+        // A late order may have begun a maintenance after the faults, which suspends only that member's protection.
+        followers
+            .retain(|one| self.leading_agent().is_none_or(|leader| !leader.ledger.maintenance.covers(one)));
         self.switch_off(host);
         // The last answer of the lost host must not count.
         self.run_until(self.now + OBSERVE_EVERY);
-        let followers = self.options.services_with_volumes().get(1..).unwrap_or_default();
         let all_answer = |world: &Self| followers.iter().chain([&name]).all(|one| world.answers_clients(one));
         if !self.reaches_within(FAILS_OVER_WITHIN, all_answer) {
             let what = format!("{name} or a follower gives no answer since n{} was switched off", host.0);
