@@ -1,4 +1,6 @@
-//! Compares a volume of two copies with a plain directory on the same disk, and measures its memory and its catching up.
+//! Compares a volume of two copies with other storage on the same disk, and measures its memory and its catching up.
+
+mod alternatives;
 
 use super::{NAME, await_whole};
 use crate::lab::{
@@ -6,6 +8,7 @@ use crate::lab::{
     background::BackgroundProgram,
     command::output,
     cost::median,
+    network::installed,
     process,
     report::{Report, Run},
     scenario::{SETTLES, in_empty_lab, of},
@@ -27,23 +30,27 @@ const SYSBENCH: &str =
     "sysbench --mysql-socket=socket --mysql-user=root --tables=4 --table-size=20000 --time=5";
 const TRANSACTIONS: &str = r"run | sed -n 's/.*transactions:.*(\(.*\) per sec.*/\1/p'";
 const FIO: &str = "fio --name=large --size=512M --minimal";
+const APPENDS: &str = "--filename=log --unlink=1 --fallocate=none --rw=write --bs=4k --fdatasync=1";
+const RANDOM_READS: &str = "--rw=randread --bs=16k --direct=1 --runtime=3";
 
 /// Each command runs in the directory, and prints a rate.
-fn benchmarks() -> [(&'static str, String); 5] {
+fn benchmarks() -> [(&'static str, String); 7] {
     [
         (
             "oltp_read_write, 8 clients, per second",
             format!("{SYSBENCH} --threads=8 oltp_read_write {TRANSACTIONS}"),
         ),
         ("oltp_insert, 1 client, per second", format!("{SYSBENCH} oltp_insert {TRANSACTIONS}")),
+        ("appends of 4 KiB with a sync, per second", format!("{FIO} {APPENDS} --runtime=3 | cut -d';' -f49")),
         (
             "sequential writes, KiB/s",
             format!("rm -f large.*; {FIO} --rw=write --bs=1M --end_fsync=1 | cut -d';' -f48"),
         ),
         ("sequential reads, KiB/s", format!("{FIO} --rw=read --bs=1M | cut -d';' -f7")),
+        ("direct random reads of 16 KiB, per second", format!("{FIO} {RANDOM_READS} | cut -d';' -f8")),
         (
-            "direct random reads of 16 KiB, per second",
-            format!("{FIO} --rw=randread --bs=16k --direct=1 --runtime=3 | cut -d';' -f8"),
+            "the same reads, 16 at once, per second",
+            format!("{FIO} {RANDOM_READS} --ioengine=libaio --iodepth=16 | cut -d';' -f8"),
         ),
     ]
 }
@@ -68,7 +75,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
 fn measure(lab: &mut Lab, report: &mut Report, count: usize, volume: &Path) -> Result<(), LabError> {
     let roles = await_whole(lab, 2)?;
     if "rates".contains(&report.ask.only) {
-        compare(report, count, [&lab.directory().join("plain"), volume])?;
+        compare(lab, report, count, volume)?;
     }
     if "catch-up".contains(&report.ask.only) {
         catch_up(lab, report, volume)?;
@@ -84,26 +91,38 @@ fn measure(lab: &mut Lab, report: &mut Report, count: usize, volume: &Path) -> R
     Ok(())
 }
 
-fn compare(report: &mut Report, count: usize, directories: [&Path; 2]) -> Result<(), LabError> {
-    let _servers = [start_mariadb(directories[0])?, start_mariadb(directories[1])?];
+fn compare(lab: &mut Lab, report: &mut Report, count: usize, volume: &Path) -> Result<(), LabError> {
+    let plain = lab.directory().join("plain");
+    let loop_device = alternatives::bare_loop_device(lab, "loop")?;
+    let glusterfs = installed("glusterd").then(|| alternatives::glusterfs(lab)).transpose()?;
+    let mut places =
+        vec![("plain", &*plain), ("two copies", volume), ("bare loop device", &loop_device.path)];
+    match &glusterfs {
+        Some(glusterfs) => places.push(("GlusterFS", &glusterfs.path)),
+        None => report.note("GlusterFS is left out, because glusterd isn't installed".to_owned()),
+    }
+    let _servers: Vec<_> = places.iter().map(|(_, path)| start_mariadb(path)).collect::<Result<_, _>>()?;
     for (name, command) in benchmarks() {
-        let mut rates = [Vec::new(), Vec::new()];
-        for side in (0..2).cycle().take(2 * count) {
-            let printed = shell(directories[side], &command)?;
-            rates[side].push(
-                printed
-                    .trim()
-                    .parse()
-                    .map_err(|_| LabError::Failed(format!("{name}: no rate in {printed:?}")))?,
-            );
+        let mut rates = vec![Vec::new(); places.len()];
+        for _round in 0..count {
+            for (rates, (_, path)) in rates.iter_mut().zip(&places) {
+                rates.push(rate(path, &command)?);
+            }
         }
-        let [plain, replicated] = rates.map(median);
-        report.note(format!(
-            "{name}: plain {plain:.0}, two copies {replicated:.0}, ratio {:.2}",
-            replicated / plain
-        ));
+        let medians: Vec<f64> = rates.into_iter().map(median).collect();
+        let results: Vec<String> = places
+            .iter()
+            .zip(&medians)
+            .map(|((place, _), rate)| format!("{place} {rate:.0} ({:.2})", rate / medians[0]))
+            .collect();
+        report.note(format!("{name}: {}", results.join(", ")));
     }
     Ok(())
+}
+
+fn rate(directory: &Path, command: &str) -> Result<f64, LabError> {
+    let printed = shell(directory, command)?;
+    printed.trim().parse().map_err(|_| LabError::Failed(format!("{command}: no rate in {printed:?}")))
 }
 
 fn start_mariadb(directory: &Path) -> Result<BackgroundProgram, LabError> {
