@@ -215,19 +215,22 @@ fn copy_extended_attributes(source: &Path, target: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Without the attributes that describe how one kind of file system stores the file.
 fn attribute_names(path: &Path) -> io::Result<Vec<Vec<u8>>> {
-    const PORTABLE: [&[u8]; 4] = [b"user.", b"trusted.", b"security.", b"system.posix_acl_"];
     let mut list = vec![0_u8; ATTRIBUTE_BYTES];
     let length = match rustix::fs::listxattr(path, &mut list[..]) {
         Err(Errno::OPNOTSUPP) => 0,
         other => other?,
     };
     let names = list[..length].split(|byte| *byte == 0);
-    Ok(names
-        .filter(|name| PORTABLE.iter().any(|prefix| name.starts_with(prefix)))
-        .map(<[u8]>::to_vec)
-        .collect())
+    Ok(names.filter(|name| is_portable(name)).map(<[u8]>::to_vec).collect())
+}
+
+/// False for the attributes that describe how one kind of file system stores the file.
+fn is_portable(attribute: &[u8]) -> bool {
+    const PORTABLE: [&[u8]; 4] = [b"user.", b"trusted.", b"security.", b"system.posix_acl_"];
+    // XFS lists each ACL a second time. A copy of that attribute would bring a revoked ACL back.
+    const OF_XFS: &[u8] = b"trusted.SGI_";
+    PORTABLE.iter().any(|prefix| attribute.starts_with(prefix)) && !attribute.starts_with(OF_XFS)
 }
 
 #[cfg(test)]

@@ -162,6 +162,13 @@ fn extended_attributes_are_copied_and_removed() {
 }
 
 #[test]
+fn an_acl_is_copied_only_by_its_portable_name() {
+    let names =
+        ["system.posix_acl_access", "trusted.other", "trusted.SGI_ACL_FILE", "trusted.SGI_ACL_DEFAULT"];
+    assert_eq!(names.map(|name| is_portable(name.as_bytes())), [true, true, false, false]);
+}
+
+#[test]
 fn a_second_pass_finds_a_change_with_the_same_size_and_time() {
     let trees = Trees::new();
     let file = trees.write("table", vec![1; 2 * PIECE_BYTES + 1]);
