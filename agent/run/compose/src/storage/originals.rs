@@ -14,6 +14,8 @@ use std::{
 
 /// More edits than these aren't carried over, because the record lists each of them.
 const CARRIED_MAX: usize = 10_000;
+/// Files up to this size are compared even if their times are equal, because some deployments give all files one time.
+const ALWAYS_COMPARED_BYTES: u64 = 1 << 20;
 
 /// The paths are relative to the original. An original that is one file has the empty path.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -163,8 +165,10 @@ fn is_same(one: &Entry, other: &Entry) -> io::Result<bool> {
     if one.metadata.mode() != other.metadata.mode() || one.metadata.len() != other.metadata.len() {
         return Ok(false);
     }
-    // A copy keeps the time of modification, so a large tree needn't be read after a `chown`.
-    if modified_ns(&one.metadata) == modified_ns(&other.metadata) {
+    // A copy keeps the time of modification, so large files needn't be read after a `chown`.
+    let is_read =
+        one.metadata.is_symlink() || (one.metadata.is_file() && one.metadata.len() <= ALWAYS_COMPARED_BYTES);
+    if !is_read && modified_ns(&one.metadata) == modified_ns(&other.metadata) {
         return Ok(true);
     }
     if one.metadata.is_symlink() {

@@ -55,6 +55,14 @@ fn a_file_with_variables_is_an_edit_but_a_compose_file_is_none() {
 }
 
 #[test]
+fn an_edit_that_keeps_the_size_and_the_time_is_found() {
+    let (host, _) = adopted();
+    host.write("shop/conf/a.conf", "new");
+    File::open(host.path("shop/conf/a.conf")).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+    assert_eq!(edits(&host).changed, [PathBuf::from("a.conf")]);
+}
+
+#[test]
 fn edits_are_carried_over_once_and_a_rollback_undoes_them() {
     let (host, earlier) = adopted();
     assert_eq!(edits(&host), Edits::default());
