@@ -25,6 +25,14 @@ pub fn missing(path: &Path) -> Option<PathBuf> {
         .find(|point| !mounted.contains(point))
 }
 
+/// A mount point inside the directory that is mounted, or is in `/etc/fstab`.
+#[must_use]
+pub fn inside(directory: &Path) -> Option<PathBuf> {
+    let fstab = read(FSTAB);
+    let mut points = mounted().into_iter().chain(mount_points(&fstab, 1));
+    points.find(|point| point.starts_with(directory) && point != directory)
+}
+
 /// All mount points that this process sees.
 #[must_use]
 pub fn mounted() -> Vec<PathBuf> {

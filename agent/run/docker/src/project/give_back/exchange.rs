@@ -1,5 +1,7 @@
 //! Puts a copy of the data in the place of a volume or directory of this host, and keeps what was there. Blocks.
 
+use cluster_core::ledger::FoundDirectory;
+use holdfast_common::size::size;
 use holdfast_compose::{
     Error as ProjectError,
     config::Request,
@@ -7,6 +9,7 @@ use holdfast_compose::{
 };
 use holdfast_mirror::{Context as _, Entry, marks, mirror};
 use std::{
+    collections::BTreeMap,
     fs, io,
     os::unix::fs::{MetadataExt as _, chown},
     path::{Path, PathBuf},
@@ -96,7 +99,54 @@ pub fn check_replaceable(destination: &Path) -> Result<(), ProjectError> {
     if is_mount_point(destination) && !destination.is_dir() {
         return Ok(Err(io::Error::other("it is a mount point; unmount it")).at("replace", destination)?);
     }
+    // It would move with the kept files, and cover the new ones when it is mounted the next time.
+    if let Some(point) = holdfast_common::mounts::inside(destination) {
+        let why = format!(
+            "{} is a mount point in it; unmount that and remove it from /etc/fstab, or mount its disk elsewhere",
+            point.display()
+        );
+        return Ok(Err(io::Error::other(why)).at("replace", destination)?);
+    }
     Ok(())
+}
+
+/// Fails unless each file system has room for the copies that it gets. `sources` are listed by their destinations.
+pub fn check_space(sources: &BTreeMap<PathBuf, PathBuf>) -> Result<(), ProjectError> {
+    let mut needed_by_device: BTreeMap<u64, u64> = BTreeMap::new();
+    for (destination, source) in sources {
+        let staged = staging(destination);
+        let place = staged.ancestors().find(|above| above.exists()).unwrap_or(&staged);
+        let needed = needed_by_device.entry(fs::metadata(place).at("read", place)?.dev()).or_default();
+        // An interrupted give-back has left a part of the copy.
+        *needed += space_of(source)?.saturating_sub(space_of(&staged)?);
+        let disk = rustix::fs::statvfs(place).at("measure", place)?;
+        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+        if *needed > free {
+            let why = format!(
+                "the data needs {} on that disk beside the earlier files, and {} are free",
+                size(*needed),
+                size(free)
+            );
+            return Ok(Err(io::Error::other(why)).at("replace", destination)?);
+        }
+    }
+    Ok(())
+}
+
+/// Of a file or a tree. Each entry leaves half of a block unused, on average.
+fn space_of(path: &Path) -> Result<u64, ProjectError> {
+    const BLOCK_BYTES: u64 = 4 << 10;
+    let mut found = FoundDirectory::default();
+    if path.exists() {
+        marks::survey(path, &mut found)?;
+    }
+    Ok(found.summary.bytes + found.summary.entries * BLOCK_BYTES / 2)
+}
+
+/// Frees the space of a copy that won't be put in place.
+pub fn remove_staged(destination: &Path) {
+    let staged = staging(destination);
+    let _is_reused_otherwise = fs::remove_dir_all(&staged).or_else(|_| fs::remove_file(&staged));
 }
 
 /// On the file system of the destination.
@@ -161,6 +211,20 @@ mod tests {
             assert_eq!(fs::read_to_string(kept.join("table")).unwrap(), number.to_string());
             assert_eq!(fs::read_dir(disk).unwrap().count(), number + 1);
         }
+    }
+
+    #[test]
+    fn a_destination_with_a_mount_in_it_or_without_room_is_refused() {
+        let place = tempfile::tempdir().unwrap();
+        let source = place.path().join("live");
+        fs::write(&source, [1; 8_192]).unwrap();
+        let check = |destination: &Path| check_space(&[(destination.to_owned(), source.clone())].into());
+        assert!(check(&place.path().join("new/data")).is_ok() && check_replaceable(place.path()).is_ok());
+        // This file system has no free space.
+        let refusal = check(Path::new("/proc/data")).unwrap_err().to_string();
+        assert!(refusal.contains("needs 10.0 KiB"), "{refusal}");
+        let refusal = check_replaceable(Path::new("/")).unwrap_err().to_string();
+        assert!(refusal.contains("is a mount point in it"), "{refusal}");
     }
 
     #[test]

@@ -13,13 +13,15 @@ use crate::{
 };
 use bollard::{Docker, models::MountPoint, query_parameters::TagImageOptions};
 use cluster_core::text::catalogue::relations;
-use exchange::{check_replaceable, definitions_of, keep_definitions, put_in_place, staging};
+use exchange::{
+    check_replaceable, check_space, definitions_of, keep_definitions, put_in_place, remove_staged, staging,
+};
 use holdfast_compose::{
     Error as ProjectError,
     config::Request,
     program::{self, Program},
-    project::{MountKind, Project, Source, VolumeOptions, anonymous_path},
-    storage::{Storage, sync},
+    project::{Content, File, MountKind, Project, Source, VolumeOptions, anonymous_path, is_within},
+    storage::{Storage, is_empty, sync},
     translate::outside_sources,
 };
 use holdfast_mirror::{Context as _, Mirror, Pass};
@@ -77,8 +79,9 @@ impl GiveBack {
         prepared
     }
 
-    /// Undoes `prepare`.
+    /// Undoes `prepare` and `copy`.
     pub async fn abandon(&self) {
+        self.sources.keys().for_each(|destination| remove_staged(destination));
         if let Ok(docker) = connect(&find_socket()).await {
             undo(&docker, &self.project, &self.workload, self.had_containers).await;
         }
@@ -103,6 +106,7 @@ impl GiveBack {
         for container in &created {
             check_ports(container, addresses)?;
             for mount in container.0.mounts.iter().flatten() {
+                check_read_only_source(&project, container.service(), mount)?;
                 let place = place_in_data(&project, container.service(), mount);
                 let Some((path, destination)) = place.zip(mount.source.as_ref()) else { continue };
                 let destination = match &mount.name {
@@ -129,7 +133,6 @@ impl GiveBack {
                 return Err(Error::PathInUse(container, destination));
             }
             if !sources.values().any(|outer: &PathBuf| source.starts_with(outer)) {
-                check_replaceable(&destination)?;
                 sources.insert(destination, source);
             }
         }
@@ -144,6 +147,8 @@ impl GiveBack {
         let mounted = mounted.map(|source| holdfast_common::mounts::resolve(Path::new(source))).collect();
         let unused = UnusedSources { project: &project, workload, data, mounted, users: &users };
         let left_behind = unused.add_to(docker, &mut sources).await?;
+        sources.keys().try_for_each(|destination| check_replaceable(destination))?;
+        check_space(&sources)?;
         let services: BTreeSet<String> =
             created.iter().map(|container| container.service().to_owned()).collect();
         let mut caveats = Caveat::of_destinations(docker, &project, data, &sources, &users).await?;
@@ -248,6 +253,21 @@ fn place_in_data(project: &Project, service: &str, mount: &MountPoint) -> Option
     }
 }
 
+/// Read-only files are a part of the version, and aren't given back. The engine would mount an empty directory in their place.
+fn check_read_only_source(project: &Project, service: &str, mount: &MountPoint) -> Result<(), ProjectError> {
+    let known = || project.services.get(service)?.mounts.get(mount.destination.as_ref()?);
+    let Some((known, source)) = known().zip(mount.source.as_deref().map(Path::new)) else { return Ok(()) };
+    let is_file =
+        |(path, file): (&String, &File)| is_within(path, &known.path) && file.content != Content::Directory;
+    if known.kind == MountKind::ReadOnlyFiles && project.files.iter().any(is_file) && is_empty(source)? {
+        let why = format!(
+            "service {service} reads files there, which this host lacks; copy them from where you applied them"
+        );
+        return Ok(Err(io::Error::other(why)).at("mount", source)?);
+    }
+    Ok(())
+}
+
 /// The files may have been edited since they were applied. `created` has the services that Compose has now.
 fn check_complete(
     project: &Project,
@@ -338,6 +358,22 @@ fn check_ports(container: &original::Original, addresses: &[IpAddr]) -> Result<(
 mod tests {
     use super::*;
     use holdfast_compose::project::{Mount, Service};
+
+    #[test]
+    fn read_only_files_must_be_on_this_host() {
+        let place = tempfile::tempdir().unwrap();
+        let mount = Mount::new(MountKind::ReadOnlyFiles, "project/site".into());
+        let service = Service { mounts: [("/site".into(), mount)].into(), ..Service::default() };
+        let mut project = Project { services: [("app".into(), service)].into(), ..Project::default() };
+        let source = Some(place.path().display().to_string());
+        let created = MountPoint { source, destination: Some("/site".into()), ..MountPoint::default() };
+        assert!(check_read_only_source(&project, "app", &created).is_ok(), "it was applied empty");
+        let index = File { content: Content::Inline(String::new()), mode: 0o644, user: 0, group: 0 };
+        project.files.insert("project/site/index".into(), index);
+        assert!(check_read_only_source(&project, "app", &created).is_err());
+        fs::write(place.path().join("index"), "edited").unwrap();
+        assert!(check_read_only_source(&project, "app", &created).is_ok());
+    }
 
     #[test]
     fn all_data_needs_a_destination() {
