@@ -51,6 +51,8 @@ pub enum Error {
         is_update: bool,
     },
     NewerDataMissing(String),
+    /// With its path in the data.
+    CopyIncomplete(String),
     MountExchanged {
         service: String,
         target: String,
@@ -95,6 +97,7 @@ impl ToText for Error {
             }
             Self::ImportHasRival { source_name, .. } => relations::RIVAL_AT_FIRST_START.with(&[source_name]),
             Self::NewerDataMissing(source) => relations::NEWER_DATA_MISSING.with(&[source]),
+            Self::CopyIncomplete(path) => relations::COPY_INCOMPLETE.with(&[path]),
             Self::TargetFilled { source_name, target } => {
                 compose::TARGET_FILLED.with(&[source_name, &target.display()])
             }

@@ -22,6 +22,7 @@ impl Storage {
         node: &str,
     ) -> Result<Vec<(String, Import)>, Error> {
         self.check_not_given_back(project, workload)?;
+        self.check_no_give_back_elsewhere(project, workload, node)?;
         match &self.record.adoption {
             Adoption::GivenBack { .. } if self.valid_choice(project) == Choice::Workload => {
                 self.record.adoption = Adoption::None;
@@ -33,10 +34,11 @@ impl Storage {
             }
             Adoption::None | Adoption::Failed { .. } | Adoption::Done { .. } => {}
         }
+        self.undo_other_replacements(project)?;
         let mut pending = Vec::new();
         for (path, import) in &project.imports {
             if self.replaces(import) || self.fills_used_place(project, path, import)? {
-                self.record.used.retain(|used| !is_within(used, path));
+                self.begin_replacement(path, import);
                 pending.push((path.clone(), import.clone()));
             } else if !self.was_used(path) {
                 pending.push((path.clone(), import.clone()));
@@ -91,14 +93,17 @@ impl Storage {
 
     fn forget_what_was_given_back(&mut self) {
         // A restored ledger may have an earlier adoption, which must not be repeated.
-        let Record { replaced, returned, not_given_back: used, mut files, .. } =
-            std::mem::take(&mut self.record);
+        let Record {
+            replaced, returned, not_given_back: used, used: earlier, mut outdated, mut files, ..
+        } = std::mem::take(&mut self.record);
+        outdated.extend(earlier.difference(&used).cloned());
         // The version has what Compose has last written to a small file.
         files
             .iter_mut()
             .filter(|(path, _)| !used.contains(*path))
             .for_each(|(_, file)| *file = Default::default());
-        self.record = Record { version: VERSION, replaced, returned, used, files, ..Record::default() };
+        self.record =
+            Record { version: VERSION, replaced, returned, used, outdated, files, ..Record::default() };
     }
 
     /// Whether this import is newer than the data, and hasn't been carried out.
@@ -169,7 +174,7 @@ impl Storage {
         }
         if self.record.copying.insert(path.to_owned()) {
             if !is_empty(&target)? {
-                keep_aside(&target)?;
+                self.note_kept(path, &keep_aside(&target)?);
             }
             self.save()?;
         }

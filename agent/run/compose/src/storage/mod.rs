@@ -9,6 +9,8 @@ mod imports;
 mod last_use;
 mod loans;
 pub mod originals;
+mod outdated;
+mod replacement;
 mod restored;
 mod succession;
 #[cfg(test)]
@@ -16,6 +18,7 @@ mod tests;
 
 pub use edits::Edit;
 pub use imports::{keep_aside, space_for};
+pub use outdated::given_back_on;
 
 use crate::{
     Error,
@@ -46,6 +49,9 @@ struct Record {
     replaced: BTreeSet<String>,
     /// The paths that have an incomplete copy.
     copying: BTreeSet<String>,
+    /// The data that an import replaces, by its paths, until a service gets the copy.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    replacing: BTreeMap<String, replacement::Replacement>,
     /// For each volume that is still empty, the ids of the images that had no files for it.
     empty: BTreeMap<String, BTreeSet<String>>,
     files: BTreeMap<String, files::Written>,
@@ -66,6 +72,9 @@ struct Record {
     /// The paths in `used` for which a give-back had no destination. Their sources are still outdated.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     not_given_back: BTreeSet<String>,
+    /// The paths that still have the files from before a give-back, although the project was adopted again.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    outdated: BTreeSet<String>,
     /// A checksum of the imports and the choice of the last version whose services were up.
     #[serde(skip_serializing_if = "Option::is_none")]
     carried_out: Option<String>,
@@ -200,6 +209,7 @@ impl Storage {
         plan: &Plan,
         services: &BTreeSet<String>,
     ) -> Result<BTreeSet<String>, Error> {
+        self.clear_outdated_places(plan)?;
         let mut fresh = BTreeSet::new();
         for (name, service) in plan.services.iter().filter(|(name, _)| services.contains(*name)) {
             for placed in service.mounts.values() {
@@ -290,13 +300,13 @@ impl Storage {
     /// Records that the containers of the plan may write from now on. Must come before any of them starts.
     pub fn commit(&mut self, plan: &Plan) -> Result<(), Error> {
         self.record.used.extend(plan.data_paths().cloned());
-        self.record.returned.clear();
         let project = &plan.version.project;
         self.record.used.extend(project.imports.keys().cloned());
         self.record.replaced.extend(project.imports.values().flat_map(Import::ids));
-        for path in std::mem::take(&mut self.record.copying) {
-            sync(&self.root.join(path))?;
-        }
+        self.finish_copies()?;
+        self.record.returned.clear();
+        self.record.replacing.clear();
+        self.forget_begun_give_back()?;
         self.mirror = Mirror::default();
         self.begin_use(plan);
         self.note_loans(project);

@@ -31,6 +31,7 @@ impl Storage {
     /// Does the same check, and moves the data to the paths that the plan mounts. Its former users must have stopped.
     pub fn continue_last_use(&mut self, plan: &Plan) -> Result<(), Error> {
         self.notice_restore(&plan.version.project);
+        self.undo_other_replacements(&plan.version.project)?;
         self.moves_for(plan)?.iter().try_for_each(|step| self.move_data(step, &plan.version.project))
     }
 

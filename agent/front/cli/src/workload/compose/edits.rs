@@ -6,8 +6,9 @@
 use super::{age::Target, sources};
 use crate::client::{CliClient, request_ids};
 use holdfast_compose::{
-    listing,
+    Error, listing,
     project::{EDITS_KEY, EditedOriginal, MountKind, Project, Source, overlap},
+    storage::given_back_on,
     translate::Translation,
 };
 use holdfast_proto::v1::{ExamineProjectRequest, OriginalEdits};
@@ -27,7 +28,13 @@ pub async fn plan(
     originals.retain(|path, _| !new.contains_key(path) && !translation.project.files.contains_key(path));
     translation.project.edited.clone_from(&earlier.edited);
     translation.project.edited.retain(|path, _| originals.contains_key(path));
+    let given_back_on = node.and_then(|_| given_back_on(Path::new(data_path), earlier));
     match node.filter(|_| !originals.is_empty()) {
+        // The host's files are the newer ones then.
+        _ if let Some(node) = given_back_on => {
+            let why = Error::GivenBack { node, workload: target.workload.to_owned() };
+            translation.notes.push(format!("warning: {why}"));
+        }
         Some(node) => {
             let search = Search { target, node, data_path };
             match client.examine_project(search.question(&originals)).await {

@@ -69,8 +69,12 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
     eprintln!(
         "holdfast: stopping {shown}. If this command is interrupted, repeat it, or run `holdfast workload start {shown}`"
     );
-    let stopping =
-        client.stop_workload(StopWorkloadRequest { name: name.clone(), accept_loss: false }).await?;
+    let storage = Storage::open(data).map_err(|error| unchanged(&error))?;
+    if workload.volume.is_none() {
+        storage.note_begun_give_back(&node).map_err(|error| unchanged(&error))?;
+    }
+    let stopping = client.stop_workload(StopWorkloadRequest { name: name.clone(), accept_loss: false }).await;
+    let stopping = stopping.inspect_err(|_| drop(storage.forget_begun_give_back()))?;
     let (stopped, _) = stop::wait_until_ended(client, stopping.workload.unwrap_or_default()).await?;
     let is_here = stopped.volume.is_none() || data_node(&stopped).is_some_and(|now| now == node);
     let resume = |why: &dyn std::fmt::Display| {
@@ -90,6 +94,9 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
     for caveat in &give_back.caveats {
         eprintln!("holdfast: warning: {}", clean(&caveat.to_string()));
     }
+    eprintln!(
+        "holdfast: the data is given back. If this command is interrupted now, run `docker compose up -d`"
+    );
     give_back.start().await.map_err(|error| {
         CliError::Failed(format!(
             "the data was given back, but {}; run `docker compose up -d --force-recreate`",
@@ -115,7 +122,7 @@ fn check_data(workload: &Workload, project: &Project, data: &Path) -> Result<(),
     Err(match workload.stopped {
         true => format!("{why}; first run `holdfast workload start {name}`"),
         false => format!(
-            "{why}; wait until it runs. If it can't start, undo an update with `holdfast workload rollback {name}`, and an \
+            "{why}; wait until it runs. If it can't start, undo an update by applying the earlier files, and an \
              adoption with `holdfast workload delete {name}`"
         ),
     })

@@ -1,6 +1,7 @@
 //! Tests that nothing which a service has written is replaced or deleted.
 
 mod carry;
+mod outdated;
 mod second_steps;
 mod succession;
 
@@ -285,6 +286,7 @@ fn a_record_of_format_1_is_read_whole_and_a_damaged_one_is_no_new_one() {
         include_str!("../../../fixtures/record-1-with-carried.json"),
         include_str!("../../../fixtures/record-1-with-not-given-back.json"),
         include_str!("../../../fixtures/record-1-with-on-trial.json"),
+        include_str!("../../../fixtures/record-1-with-outdated.json"),
     ] {
         host.write("data/holdfast.json", stored);
         assert_eq!(serde_json::to_value(&host.open().record).unwrap(), stored.parse::<Value>().unwrap());
