@@ -88,6 +88,20 @@ pub fn point_of(path: &Path) -> PathBuf {
     above.max_by_key(|point| point.components().count()).unwrap_or_else(|| "/".into())
 }
 
+/// The path as seen from the root of its file system, of which a mount may show only a directory.
+#[must_use]
+pub fn within_file_system(path: &Path) -> Option<PathBuf> {
+    within_file_system_of(&read(MOUNTED), path)
+}
+
+fn within_file_system_of(table: &str, path: &Path) -> Option<PathBuf> {
+    let mounts =
+        table.lines().filter_map(|line| mount_points(line, 3).next().zip(mount_points(line, 4).next()));
+    let above = mounts.filter(|(_, point)| path.starts_with(point));
+    let (root, point) = above.max_by_key(|(_, point)| point.components().count())?;
+    Some(root.join(path.strip_prefix(point).ok()?))
+}
+
 /// Follows the symbolic links in the part of the path that exists.
 #[must_use]
 pub fn resolve(path: &Path) -> PathBuf {
@@ -133,6 +147,14 @@ mod tests {
         let ask = || ["/proc", "/proc/1"].map(|path| is_mount_point(Path::new(path)).unwrap());
         assert_eq!(ask(), [true, false]);
         assert_eq!(holdfast_old_kernel::Refusal::of(libc::SYS_statx, libc::EPERM).run(ask), [true, false]);
+    }
+
+    #[test]
+    fn a_path_below_a_bind_mount_begins_with_the_bound_directory() {
+        let table = "1 0 254:0 / / rw - ext4 /dev/vda rw\n29 1 254:0 /disks/a /srv rw - ext4 /dev/vda rw\n";
+        let found =
+            ["/srv/own", "/opt/own"].map(|path| within_file_system_of(table, Path::new(path)).unwrap());
+        assert_eq!(found, ["/disks/a/own", "/opt/own"].map(PathBuf::from));
     }
 
     #[test]

@@ -64,7 +64,8 @@ enum Scope {
 
 fn search(kept: &Path, scope: Scope) -> Vec<String> {
     let own_program = fs::read_link("/proc/self/exe").ok();
-    let within_mount = kept.strip_prefix(mounts::point_of(kept)).unwrap_or(kept);
+    // Each mount of a file system would match its root.
+    let inner_path = mounts::within_file_system(kept).filter(|path| path.parent().is_some());
     let mut namespaces = BTreeSet::new();
     let uses = |pid: &u32| {
         let process = PathBuf::from(format!("/proc/{pid}"));
@@ -81,7 +82,7 @@ fn search(kept: &Path, scope: Scope) -> Vec<String> {
         let is_holdfast =
             || fs::read_link(process.join("exe")).is_ok_and(|program| Some(program) == own_program);
         (scope == Scope::FilesAndMounts && has_open_file() && !is_holdfast())
-            || (is_first && has_mount_of(&process, kept, within_mount))
+            || (is_first && inner_path.as_ref().is_some_and(|within| has_mount_of(&process, kept, within)))
     };
     let describe = |pid| {
         let program = fs::read_to_string(format!("/proc/{pid}/comm")).ok()?;
@@ -104,17 +105,14 @@ fn container_of(control_groups: &str) -> Option<&str> {
 }
 
 /// The table has the device of each mount, and the path of its source within that device.
-fn has_mount_of(process: &Path, kept: &Path, within_mount: &Path) -> bool {
+fn has_mount_of(process: &Path, kept: &Path, inner_path: &Path) -> bool {
     let Ok(about) = fs::metadata(kept) else { return false };
     let device = format!("{}:{}", rustix::fs::major(about.dev()), rustix::fs::minor(about.dev()));
-    let wanted = format!("/{}/", within_mount.display()).replace(' ', "\\040");
     let table = fs::read(process.join("mountinfo")).unwrap_or_default();
     String::from_utf8_lossy(&table).lines().any(|line| {
         let mut fields = line.split(' ').skip(2);
         fields.next() == Some(&device)
-            && fields.next().is_some_and(|source| {
-                !within_mount.as_os_str().is_empty() && format!("{source}/").contains(&wanted)
-            })
+            && fields.next().is_some_and(|source| mounts::unescape(source).starts_with(inner_path))
     })
 }
 
