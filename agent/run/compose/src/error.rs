@@ -53,6 +53,8 @@ pub enum Error {
     NewerDataMissing(String),
     /// With its path in the data.
     CopyIncomplete(String),
+    /// With its node.
+    GiveBackBegun(String),
     MountExchanged {
         service: String,
         target: String,
@@ -98,6 +100,7 @@ impl ToText for Error {
             Self::ImportHasRival { source_name, .. } => relations::RIVAL_AT_FIRST_START.with(&[source_name]),
             Self::NewerDataMissing(source) => relations::NEWER_DATA_MISSING.with(&[source]),
             Self::CopyIncomplete(path) => relations::COPY_INCOMPLETE.with(&[path]),
+            Self::GiveBackBegun(node) => relations::GIVE_BACK_BEGUN.with(&[node]),
             Self::TargetFilled { source_name, target } => {
                 compose::TARGET_FILLED.with(&[source_name, &target.display()])
             }

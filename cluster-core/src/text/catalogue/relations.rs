@@ -47,7 +47,8 @@ templates! {
     4932 NEWER_DATA_MISSING "{0} is outdated, because this workload has copied it in before, but its data is gone. If \
         it was given back, delete it, and apply it on that host. To begin with the outdated files, delete it, and \
         apply it with --replace-data"
-    4933 COPY_INCOMPLETE "its data has only an incomplete copy of {0}, because an adoption was interrupted. Delete the \
-        workload, and apply it on the host of that adoption. If that host is lost, --keep-data continues with the \
-        incomplete copy"
+    4933 COPY_INCOMPLETE "the copy of {0} is incomplete. Delete the workload. Apply it where its adoption began, or \
+        with --keep-data to use the copy, or delete its images to begin empty"
+    4934 GIVE_BACK_BEGUN "a give-back on {0} began before this snapshot, so Compose may have newer data. Delete the \
+        workload, and apply it on {0}, or with --keep-data to use the snapshot"
 }

@@ -22,7 +22,7 @@ impl Storage {
         node: &str,
     ) -> Result<Vec<(String, Import)>, Error> {
         self.check_not_given_back(project, workload)?;
-        self.check_no_give_back_elsewhere(project, workload, node)?;
+        self.check_no_give_back_elsewhere(project, node)?;
         match &self.record.adoption {
             Adoption::GivenBack { .. } if self.valid_choice(project) == Choice::Workload => {
                 self.record.adoption = Adoption::None;

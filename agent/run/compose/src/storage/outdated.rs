@@ -86,19 +86,12 @@ impl Storage {
     }
 
     /// Only the node of a give-back knows whether it was completed.
-    pub(super) fn check_no_give_back_elsewhere(
-        &self,
-        project: &Project,
-        workload: &str,
-        node: &str,
-    ) -> Result<(), Error> {
+    pub(super) fn check_no_give_back_elsewhere(&self, project: &Project, node: &str) -> Result<(), Error> {
         let file = self.root.join(BEGUN_GIVE_BACK);
         let is_chosen = !self.valid_choice(project).is_open()
             || project.imports.values().any(|import| self.replaces(import));
         match if_exists(fs::read_to_string(&file)).at("read", &file)? {
-            Some(other) if other != node && !is_chosen => {
-                Err(Error::GivenBack { node: other, workload: workload.to_owned() })
-            }
+            Some(other) if other != node && !is_chosen => Err(Error::GiveBackBegun(other)),
             _ => Ok(()),
         }
     }

@@ -99,6 +99,11 @@ impl Provider {
                 originals.extend(self.directory_of(renamed.unwrap_or(&import.source)).await);
             }
         }
+        // The workload continues although it has given these back, as after a restore. So they are outdated from now on.
+        let workload = &self.settings.workload;
+        for original in originals.iter().filter(|one| marks::given_back_by(one).as_ref() == Some(workload)) {
+            marks::set_copied(original, workload);
+        }
         let file = &self.settings.originals;
         let list = serde_json::to_vec(&originals).expect("the paths come from texts");
         // A host without volumes lacks the directory, and watches nothing.

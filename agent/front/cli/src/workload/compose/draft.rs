@@ -346,6 +346,14 @@ impl Draft {
                     .to_owned(),
             );
         }
+        if earlier.is_none() && translation.project.imports.is_empty() && self.spec.storage.backup().is_some()
+        {
+            notes.push(
+                "if no host has its data but its repository has snapshots, it begins with the newest one, which lacks all \
+                 later writes, also those of Compose after a give-back"
+                    .to_owned(),
+            );
+        }
         let mut notes = listing::join_similar(&notes);
         let changes =
             earlier.map(|earlier| differences::between(earlier, &translation.project)).unwrap_or_default();

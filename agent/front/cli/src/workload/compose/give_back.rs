@@ -66,9 +66,12 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
         return Err(error);
     }
 
-    eprintln!(
-        "holdfast: stopping {shown}. If this command is interrupted, repeat it, or run `holdfast workload start {shown}`"
-    );
+    let mut way_back = format!("`holdfast workload start {shown}`");
+    if workload.volume.is_none() {
+        // Other hosts refuse the snapshot of this stop.
+        way_back = format!("{way_back} and then `holdfast backup now {shown}`");
+    }
+    eprintln!("holdfast: stopping {shown}. If this command is interrupted, repeat it, or run {way_back}");
     let storage = Storage::open(data).map_err(|error| unchanged(&error))?;
     if workload.volume.is_none() {
         storage.note_begun_give_back(&node).map_err(|error| unchanged(&error))?;
@@ -77,9 +80,8 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
     let stopping = stopping.inspect_err(|_| drop(storage.forget_begun_give_back()))?;
     let (stopped, _) = stop::wait_until_ended(client, stopping.workload.unwrap_or_default()).await?;
     let is_here = stopped.volume.is_none() || data_node(&stopped).is_some_and(|now| now == node);
-    let resume = |why: &dyn std::fmt::Display| {
-        unchanged(&format!("{why}; `holdfast workload start {shown}` starts it again"))
-    };
+    let resume =
+        |why: &dyn std::fmt::Display| unchanged(&format!("{why}; to start it again, run {way_back}"));
     if !stopped.stopped || !stop::has_ended(&stopped) || !is_here {
         return Err(resume(&"it has moved, or hasn't stopped"));
     }

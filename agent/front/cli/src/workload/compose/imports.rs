@@ -137,13 +137,10 @@ pub fn plan(
     planned
 }
 
-/// Whether only the start can tell that the data has nothing at the source's place. The data's record decides about files that
-/// were given back.
+/// Whether only the start can tell that the data has nothing at the source's place. That includes a source that was given back,
+/// because a restore may have filled the data again since.
 fn needs_check(age: &Age, existing: &ExaminedSource, target: &Target<'_>) -> bool {
-    *age == Age::Unknown
-        && target.choice.is_open()
-        && existing.new_files > 0
-        && existing.given_back_by.as_deref() != Some(target.workload)
+    *age == Age::Unknown && target.choice.is_open() && existing.new_files > 0
 }
 
 /// The files of an absolute path or an external volume are those of the host that runs the project, unless only this host has
@@ -321,5 +318,20 @@ fn has_files_here(source: &Source) -> bool {
     match fs::read_dir(path) {
         Ok(mut entries) => entries.next().is_some(),
         Err(error) => error.kind() != io::ErrorKind::NotFound,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_start_checks_the_import_of_a_source_that_was_given_back() {
+        let source =
+            ExaminedSource { new_files: 1, given_back_by: Some("shop".into()), ..Default::default() };
+        let check = |choice| {
+            needs_check(&Age::Unknown, &source, &Target { workload: "shop", choice, ..Target::default() })
+        };
+        assert_eq!([Choice::Newest, Choice::Workload].map(check), [true, false]);
     }
 }

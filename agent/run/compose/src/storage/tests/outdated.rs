@@ -67,7 +67,7 @@ fn the_snapshot_of_a_give_back_starts_on_no_other_host() {
     let plan = host.adoption();
     host.start(&plan).unwrap();
     host.write("data/giving-back-1", "n1");
-    assert!(matches!(start_on(&host, &plan, "n2"), Err(Error::GivenBack { node, .. }) if node == "n1"));
+    assert!(matches!(start_on(&host, &plan, "n2"), Err(Error::GiveBackBegun(node)) if node == "n1"));
     let kept = without_source(&host, "db", Some(Choice::Workload));
     assert!(host.pending(&kept.version.project, "n2").is_ok());
 
