@@ -94,9 +94,15 @@ impl Storage {
     fn forget_what_was_given_back(&mut self) {
         // A restored ledger may have an earlier adoption, which must not be repeated.
         let Record {
-            replaced, returned, not_given_back: used, used: earlier, mut outdated, mut files, ..
+            replaced,
+            returned,
+            not_given_back: used,
+            used: formerly_used,
+            mut outdated,
+            mut files,
+            ..
         } = std::mem::take(&mut self.record);
-        outdated.extend(earlier.difference(&used).cloned());
+        outdated.extend(formerly_used.difference(&used).cloned());
         // The version has what Compose has last written to a small file.
         files
             .iter_mut()

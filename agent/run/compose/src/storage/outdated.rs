@@ -52,9 +52,9 @@ impl Storage {
             .map(|placed| &placed.mount)
             .filter(|mount| matches!(mount.kind, MountKind::Data | MountKind::Volume));
         let is_unused = |place: &String| {
-            let is_returned = |path: &&String| self.record.copying.contains(*path);
+            let is_copied = |path: &&String| self.record.copying.contains(*path);
             let imported =
-                plan.version.project.imports.keys().chain(self.record.returned.keys().filter(is_returned));
+                plan.version.project.imports.keys().chain(self.record.returned.keys().filter(is_copied));
             !self.record.used.iter().chain(imported).any(|path| overlap(path, place))
         };
         directories.map(|mount| mount.path.clone()).filter(is_unused).collect()
