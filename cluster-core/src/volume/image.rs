@@ -1,7 +1,7 @@
 //! Changes the image in an order that keeps its header, its stamps and its side files true, whenever the power fails.
 
 use super::{
-    Content, Effect, Extent, Header, IoId, Layout, LinkId, Operation, Output, Pieces, Settings, Side,
+    Content, Effect, Extent, Header, Layout, LinkId, Operation, Output, Pieces, Settings, Side,
     SideOperation, Stamp, Undo, UndoLog, preserved::Preserved,
 };
 use std::collections::VecDeque;
@@ -12,7 +12,7 @@ pub(super) enum Purpose {
     Internal,
     DurableHeader(Header),
     SideFile { number: u64 },
-    ServiceWrite(IoId),
+    ServiceWrite { blocks: u64 },
     ServiceFlush { number: u64 },
     StreamedWrite { link: LinkId, blocks: u64 },
     StreamedFlush { link: LinkId, number: u64 },

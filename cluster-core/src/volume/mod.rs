@@ -45,6 +45,8 @@ pub struct Settings {
     pub quiet_after: Duration,
     /// Writes wait while more blocks are on their way to the standby that sets the pace. A flush counts as one block.
     pub backlog_max: u64,
+    /// This many blocks may be answered before this host's disk has written them.
+    pub buffered_max: u64,
     /// Side files keep the image in pieces of this size.
     pub piece_blocks: u64,
     /// Random for each start of a server. Its undo logs are numbered from here.
@@ -136,6 +138,8 @@ pub enum Effect<D> {
     Close(LinkId, CloseReason),
     /// Answer a request with success. Requests get no answer once the role is over: the service is killed then, and must
     /// not see an I/O error before.
+    ///
+    /// A write may be answered before its operation is done. So a read of the service must follow the writes that it overlaps.
     Complete(IoId),
     /// The write isn't a range of whole blocks of the volume.
     Reject(IoId),

@@ -10,6 +10,7 @@ const SETTINGS: Settings = Settings {
     layout: LAYOUT,
     quiet_after: Duration::from_secs(1),
     backlog_max: 8,
+    buffered_max: 3,
     piece_blocks: 2,
     first_undo_id: 1,
 };
@@ -160,6 +161,24 @@ fn a_strict_volume_completes_no_flush_without_a_standby() {
     assert_eq!(step(&mut primary, Event::Flush(IoId(1))), [Effect::Disk(Operation::Sync)]);
     assert_eq!(step(&mut primary, lead(0, WaitFor::Nobody)), [], "the order is late");
     assert_eq!(step(&mut primary, lead(2, WaitFor::Nobody)), [Effect::Complete(IoId(1))]);
+}
+
+#[test]
+fn writes_are_answered_before_the_disk_up_to_a_limit_and_a_flush_after_it() {
+    let mut primary = connected_primary(WaitFor::Nobody);
+    // Marks the region dirty, so that each further request is one operation.
+    step(&mut primary, Event::Write { io: IoId(1), first_block: 0, data: vec![1; 2] });
+    let mut answers_to = |event: Event<Data>| {
+        let mut effects = Vec::new();
+        primary.step(Instant::ZERO, event, &mut effects);
+        let answer = |effect| if let Effect::Complete(io) = effect { Some(io.0) } else { None };
+        Vec::from_iter(effects.into_iter().filter_map(answer))
+    };
+    let write = |io, blocks: usize| Event::Write { io: IoId(io), first_block: 0, data: vec![1; 2 * blocks] };
+    let requests = [write(2, 2), write(3, 1), write(4, 1), write(5, 4), Event::Flush(IoId(6))];
+    assert_eq!(requests.map(&mut answers_to), [vec![2], vec![3], vec![], vec![], vec![]]);
+    let results = [(); 5].map(|()| Event::DiskDone(Output::Done));
+    assert_eq!(results.map(&mut answers_to), [vec![4], vec![], vec![], vec![5], vec![6]]);
 }
 
 #[test]

@@ -19,6 +19,7 @@ const SETTINGS: Settings = Settings {
     layout: LAYOUT,
     quiet_after: Duration::ZERO,
     backlog_max: 8,
+    buffered_max: 3,
     piece_blocks: 3,
     first_undo_id: 1,
 };

@@ -4,9 +4,17 @@ use crate::image::BLOCK_BYTES;
 use std::{
     ops::{Deref, DerefMut},
     rc::Rc,
+    sync::atomic::{AtomicUsize, Ordering},
 };
 
 const ALIGNMENT: usize = BLOCK_BYTES as usize;
+
+static ALLOCATED_BYTES: AtomicUsize = AtomicUsize::new(0);
+
+/// The memory of all buffers of this process.
+pub fn allocated_bytes() -> usize {
+    ALLOCATED_BYTES.load(Ordering::Relaxed)
+}
 
 /// Its bytes stay at their address when it is moved.
 #[derive(Debug)]
@@ -16,24 +24,35 @@ pub struct Buffer {
 }
 
 impl Buffer {
+    fn new(memory: Vec<u8>, start: usize) -> Self {
+        ALLOCATED_BYTES.fetch_add(memory.capacity(), Ordering::Relaxed);
+        Self { memory, start }
+    }
+
     fn with_capacity(length: usize) -> Self {
         let mut memory: Vec<u8> = Vec::with_capacity(length + ALIGNMENT);
         let start = memory.as_ptr().align_offset(ALIGNMENT);
         memory.resize(start, 0);
-        Self { memory, start }
+        Self::new(memory, start)
     }
 
     pub fn zeroed(length: usize) -> Self {
         let mut memory = vec![0; length + ALIGNMENT];
         let start = memory.as_ptr().align_offset(ALIGNMENT);
         memory.truncate(start + length);
-        Self { memory, start }
+        Self::new(memory, start)
     }
 
     pub fn copy_of(bytes: &[u8]) -> Self {
         let mut buffer = Self::with_capacity(bytes.len());
         buffer.memory.extend_from_slice(bytes);
         buffer
+    }
+}
+
+impl Drop for Buffer {
+    fn drop(&mut self) {
+        ALLOCATED_BYTES.fetch_sub(self.memory.capacity(), Ordering::Relaxed);
     }
 }
 

@@ -219,7 +219,8 @@ impl Image {
 
 /// Whether somebody has truncated an open image. Later writes would succeed, and hide the loss.
 pub fn has_shrunk(file: &File, capacity_bytes: u64) -> bool {
-    file.metadata().is_ok_and(|about| about.len() < DATA_OFFSET + capacity_bytes)
+    // After a query of the file's times, Linux 6.13 and later store a new time at the next write, which the sync must write.
+    rustix::fs::seek(file, SeekFrom::End(0)).is_ok_and(|length| length < DATA_OFFSET + capacity_bytes)
 }
 
 /// Durably gives the image at least this capacity, and returns the capacity. A failure leaves its length unchanged.

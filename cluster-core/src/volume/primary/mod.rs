@@ -3,11 +3,13 @@
 mod catch_up;
 mod peer;
 mod stream;
+mod writes;
 
 use super::{
     CatchUpMode, CloseReason, Content, Effect, Extent, IoId, Layout, LinkId, Output, Settings, Stamp, Status,
     ToPrimary, ToStandby, WaitFor,
     image::{Image, Purpose},
+    layout::block_count,
 };
 use crate::{
     database::pace::PaceMeter,
@@ -19,6 +21,7 @@ use core::time::Duration;
 use peer::{Peer, Phase};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use stream::Stream;
+use writes::Writes;
 
 /// A standby that doesn't confirm may acknowledge nothing of a full backlog for this long.
 const STUCK_FOR: Duration = Duration::from_secs(1);
@@ -61,8 +64,7 @@ pub(super) struct Primary {
     /// The last flush that this host's disk has synced.
     synced_flush: u64,
     waiting_flushes: VecDeque<WaitingFlush>,
-    /// Writes that this host's disk has done. They wait while the backlog of the pacing standby is full.
-    waiting_writes: Vec<IoId>,
+    writes: Writes,
     last_stamp: u64,
     /// For each region.
     written_at: Vec<Instant>,
@@ -85,7 +87,7 @@ impl Primary {
             last_flush: 0,
             synced_flush: 0,
             waiting_flushes: VecDeque::new(),
-            waiting_writes: Vec::new(),
+            writes: Writes::default(),
             last_stamp: 0,
             written_at: vec![now; settings.layout.regions()],
         }
@@ -150,7 +152,9 @@ impl Primary {
                 catch_up.service_wrote(&extent);
             }
         }
-        image.write(extent, data, Purpose::ServiceWrite(io), effects);
+        let blocks = block_count(&extent);
+        self.writes.receive(io, blocks);
+        image.write(extent, data, Purpose::ServiceWrite { blocks }, effects);
     }
 
     pub fn flush<D>(&mut self, now: Instant, io: IoId, image: &mut Image, effects: &mut Vec<Effect<D>>) {
@@ -213,7 +217,7 @@ impl Primary {
 
     pub fn disk_done<D>(&mut self, purpose: Purpose, output: Output<D>, effects: &mut Vec<Effect<D>>) {
         match (purpose, output) {
-            (Purpose::ServiceWrite(io), _) => self.waiting_writes.push(io),
+            (Purpose::ServiceWrite { blocks }, _) => self.writes.written(blocks),
             (Purpose::ServiceFlush { number }, _) => self.synced_flush = number,
             (Purpose::Comparison(link), Output::Digests(digests)) => {
                 if let Some(catch_up) = self.peers.get_mut(&link).and_then(Peer::catch_up) {
@@ -323,7 +327,9 @@ impl Primary {
         self.round.is_proven |= is_confirmed(self.round.first_flush);
 
         if self.pacing_peer(reserves).is_none_or(|peer| peer.stream.backlog() <= self.settings.backlog_max) {
-            effects.extend(self.waiting_writes.drain(..).map(Effect::Complete));
+            while let Some(io) = self.writes.take_answerable(self.settings.buffered_max) {
+                effects.push(Effect::Complete(io));
+            }
         }
         while let Some(flush) = self.waiting_flushes.front()
             && flush.number <= self.synced_flush

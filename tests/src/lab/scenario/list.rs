@@ -309,7 +309,7 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "volume-speed",
-        about: "MariaDB and fio on a volume and on other storage; memory; catching up. --only rates, or --only catch-up",
+        about: "MariaDB and fio on a volume and on other storage; memory; catching up. --only rates, catch-up or memory",
         short: 0,
         usual: 3,
         load: Load::Whole,

@@ -30,6 +30,7 @@ pub(super) const SETTINGS: Settings = Settings {
     layout: LAYOUT,
     quiet_after: Duration::from_millis(150),
     backlog_max: 12,
+    buffered_max: 4,
     piece_blocks: 3,
     first_undo_id: 1,
 };

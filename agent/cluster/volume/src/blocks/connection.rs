@@ -62,6 +62,13 @@ impl Connection {
         self.sent < self.output.len()
     }
 
+    /// Frees the room that large frames have needed.
+    pub fn free_buffers(&mut self) {
+        self.input.shrink_to_fit();
+        self.output.shrink_to_fit();
+        self.frames.shrink_to_fit();
+    }
+
     pub fn send(&mut self, frame: Frame) {
         if let Frame::ToPrimary(ToPrimary::Written { blocks }) = frame {
             self.unacknowledged_blocks += blocks;

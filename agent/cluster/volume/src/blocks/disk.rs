@@ -50,6 +50,14 @@ struct Queued {
     is_early: bool,
 }
 
+/// A read of the service that overlaps a queued write.
+struct DeferredRead {
+    io: IoId,
+    extent: Extent,
+    /// The number of the last such write.
+    after: usize,
+}
+
 pub struct Disk {
     pub image: Image,
     pub sides: Sides,
@@ -63,6 +71,7 @@ pub struct Disk {
     /// The operations on side files in the queue, other than saves. A save must not pass them.
     side_barriers: usize,
     has_unsynced_writes: bool,
+    deferred_reads: Vec<DeferredRead>,
     reads: VecDeque<Done>,
     error: Option<io::Error>,
     /// Of earlier reads. Clearing a new buffer would cost as much as copying it.
@@ -83,6 +92,7 @@ impl Disk {
             side_barriers: 0,
             // An earlier process may have left some.
             has_unsynced_writes: true,
+            deferred_reads: Vec::new(),
             reads: VecDeque::new(),
             error: None,
             spare_buffers: VecDeque::new(),
@@ -94,7 +104,7 @@ impl Disk {
     }
 
     pub fn has_room(&self) -> bool {
-        self.aio.running() < aio::DEPTH
+        self.aio.running() + self.deferred_reads.len() < aio::DEPTH
             && self.queue.len() < QUEUED_MAX
             && self.queued_bytes < QUEUED_BYTES_MAX
     }
@@ -119,8 +129,22 @@ impl Disk {
         self.queue.push_back(queued);
     }
 
-    /// A read of the service needs no place in the order: it must only see the writes that have been answered.
-    pub fn read(&mut self, io: IoId, extent: &Extent) {
+    /// A read of the service needs no place in the order. It waits only for the queued writes that it overlaps, because these
+    /// may have been answered.
+    pub fn read(&mut self, io: IoId, extent: Extent) {
+        let read = Operation::Read(extent.clone());
+        let is_awaited = |queued: &Queued| {
+            matches!(queued.operation, Operation::Write(..)) && read.must_follow(&queued.operation)
+        };
+        match self.queue.iter().rposition(is_awaited) {
+            Some(position) => {
+                self.deferred_reads.push(DeferredRead { io, extent, after: self.first + position });
+            }
+            None => self.start_service_read(io, &extent),
+        }
+    }
+
+    fn start_service_read(&mut self, io: IoId, extent: &Extent) {
         if self.error.is_none() {
             self.error = self.submit_read(extent, Purpose::Read(io)).err();
         }
@@ -129,6 +153,10 @@ impl Disk {
     pub fn recycle(&mut self, buffer: Buffer) {
         self.spare_buffers.push_front(buffer);
         self.spare_buffers.truncate(SPARE_BUFFERS_MAX);
+    }
+
+    pub fn free_spare_buffers(&mut self) {
+        self.spare_buffers.clear();
     }
 
     /// Takes the results from the kernel, and from the threads of side files.
@@ -164,6 +192,12 @@ impl Disk {
         if let Some(read) = self.reads.pop_front() {
             return Some(read);
         }
+        while self.aio.running() < aio::DEPTH
+            && let Some(position) = self.deferred_reads.iter().position(|read| read.after < self.first)
+        {
+            let DeferredRead { io, extent, .. } = self.deferred_reads.remove(position);
+            self.start_service_read(io, &extent);
+        }
         while self.error.is_none() && self.may_start_next() {
             self.error = self.start_next().err();
         }
@@ -184,6 +218,7 @@ impl Disk {
     fn abandon(&mut self) -> Option<Done> {
         let error = self.error.take_if(|_| self.aio.running() == 0 && self.sides.is_idle())?;
         self.queue.clear();
+        self.deferred_reads.clear();
         self.started = 0;
         self.side_barriers = 0;
         self.queued_bytes = 0;

@@ -95,6 +95,32 @@ fn a_sync_reaches_the_kernel_unless_nothing_was_written() {
 }
 
 #[test]
+fn a_read_of_the_service_sees_the_queued_writes_and_waits_for_no_others() {
+    let mut disk = disk();
+    push_all(&mut disk, [write(0..2, 1), Operation::Sync, write(1..3, 2), Operation::Sync, write(5..6, 3)]);
+    disk.read(IoId(1), 0..4);
+    assert_eq!(disk.aio.running(), 0);
+    disk.read(IoId(2), 3..5);
+    assert_eq!(disk.aio.running(), 1);
+    let is_first_read = |result: &&Done| matches!(result, Done::Read(IoId(1), _));
+    let results = finish(&mut disk);
+    let Some(Done::Read(_, buffer)) = results.iter().find(is_first_read) else {
+        panic!("the read has no answer");
+    };
+    assert_eq!(Vec::from_iter(buffer.iter().copied().step_by(BLOCK)), [1, 2, 2, 0]);
+}
+
+#[test]
+fn a_read_of_the_service_gets_no_old_blocks_after_a_lost_write() {
+    let mut disk = disk();
+    push_all(&mut disk, [Operation::Read(BLOCKS..BLOCKS + 1), Operation::Sync, write(0..1, 1)]);
+    disk.read(IoId(1), 0..1);
+    assert!(matches!(finish(&mut disk)[..], [Done::Failed(_)]));
+    push_all(&mut disk, [(); 4].map(|()| Operation::Sync));
+    assert!(finish(&mut disk).iter().all(|result| matches!(result, Done::Operation(..))));
+}
+
+#[test]
 fn the_digest_of_a_block_is_its_sha_256_except_for_zeros() {
     let mut disk = disk();
     push_all(&mut disk, [write(1..2, 1), Operation::Hash(0..2)]);

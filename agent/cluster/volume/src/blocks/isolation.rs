@@ -18,8 +18,7 @@ pub fn isolate() {
     unsafe { libc::signal(libc::SIGXFSZ, libc::SIG_IGN) };
     // The guard has reported what isn't permitted.
     let _reported = holdfast_guard::guard::harden::harden("volume");
-    #[cfg(target_env = "gnu")]
-    reserve_heap();
+    super::heap::allocator::keep_freed_memory();
     avoid_own_file_system();
 }
 
@@ -29,28 +28,6 @@ pub fn avoid_own_file_system() {
     // SAFETY: numbers only.
     unsafe { libc::prctl(PR_SET_IO_FLUSHER, 1_usize, 0_usize, 0_usize, 0_usize) };
     let _not_permitted = leave_mounts();
-}
-
-/// Allocates and locks the memory for the buffers of a busy volume. The allocator keeps it for all later allocations.
-#[cfg(target_env = "gnu")]
-fn reserve_heap() {
-    const HUGE_PAGE_BYTES: usize = 2 << 20;
-    const RESERVE_BYTES: usize = 20 << 20;
-    // SAFETY: numbers only.
-    unsafe {
-        libc::mallopt(libc::M_ARENA_MAX, 1);
-        libc::mallopt(libc::M_MMAP_MAX, 0);
-        libc::mallopt(libc::M_TRIM_THRESHOLD, libc::c_int::MAX);
-    }
-    let mut reserve: Vec<u8> = Vec::with_capacity(RESERVE_BYTES);
-    let skipped = reserve.as_ptr().align_offset(HUGE_PAGE_BYTES);
-    // With huge pages, a buffer is one piece of physical memory, which a disk transfers with less work.
-    // SAFETY: the range is inside the allocation, and the advice changes no content.
-    unsafe {
-        libc::madvise(reserve.as_mut_ptr().add(skipped).cast(), RESERVE_BYTES - skipped, libc::MADV_HUGEPAGE)
-    };
-    reserve.resize(RESERVE_BYTES, 1);
-    std::hint::black_box(reserve);
 }
 
 /// The last process of a mount namespace unmounts its file systems before it closes its files. If a host is a container

@@ -1,13 +1,14 @@
 //! `holdfast volume-io`: connects the protocol of `cluster_core::volume` to FUSE, the image and the other copies.
 //!
 //! One thread does that, so that a request passes no other thread on its way to the disk and the network. Only side files
-//! have threads of their own.
+//! and the reserve of memory have threads of their own.
 
 mod aio;
 mod connection;
 mod disk;
 pub mod fuse;
 mod guards;
+mod heap;
 pub mod isolation;
 mod network;
 mod parent;
@@ -19,7 +20,7 @@ mod views;
 pub mod wire;
 
 use crate::{
-    buffer::Blocks,
+    buffer::{self, Blocks},
     control::{Command, IoReport, Startup},
     error::{Context as _, Error},
     image::{self, BLOCK_BYTES, CHUNK_BLOCKS, Image},
@@ -36,6 +37,7 @@ use cluster_core::{
 use disk::{Client, Disk, Done};
 use fuse::{Fuse, Request};
 use guards::Guards;
+use heap::Heap;
 use network::{Network, News};
 use parent::Parent;
 use rustix::{
@@ -57,8 +59,11 @@ use wire::Frame;
 const TICK_EVERY: Duration = Duration::from_millis(100);
 /// Beside a busy service, each tick permits one chunk of a catch-up or a verification: about 100 MiB a second.
 const WORK_EVERY: Duration = Duration::from_millis(5);
+/// While input waits for the heap to grow.
+const HEAP_CHECK_EVERY: Duration = Duration::from_millis(1);
 const QUIET_AFTER: Duration = Duration::from_secs(15);
 const BACKLOG_BLOCKS: u64 = (7 << 20) / BLOCK_BYTES;
+const BUFFERED_BLOCKS: u64 = (1 << 20) / BLOCK_BYTES;
 
 pub fn run() -> Result<(), Error> {
     let startup: Startup = settings::from_environment()?;
@@ -86,6 +91,7 @@ struct Process {
     views: Views,
     parent: Parent,
     disk: Disk,
+    heap: Heap,
     node: NodeId,
     server: Server,
     effects: Vec<Effect<Blocks>>,
@@ -104,6 +110,7 @@ impl Process {
             layout: image::layout(image.capacity_bytes),
             quiet_after: QUIET_AFTER,
             backlog_max: BACKLOG_BLOCKS,
+            buffered_max: BUFFERED_BLOCKS,
             piece_blocks: PIECE_BLOCKS,
             first_undo_id: rand::random(),
         };
@@ -126,6 +133,8 @@ impl Process {
             )?,
             parent: Parent::new()?,
             disk: Disk::new(image, log_file)?,
+            // This is last, so that the lasting buffers of the others don't take the reserve.
+            heap: Heap::reserve()?,
             node: startup.node,
             effects,
             stream: None,
@@ -165,12 +174,17 @@ impl Process {
                 self.tick();
             }
             self.settle();
+            self.heap.grow_if_needed(buffer::allocated_bytes(), Instant::now());
             self.parent.report(self.report());
         }
     }
 
+    fn has_room(&self) -> bool {
+        self.disk.has_room() && self.heap.has_room(buffer::allocated_bytes())
+    }
+
     fn wait(&self) -> io::Result<Vec<bool>> {
-        let has_room = self.disk.has_room();
+        let has_room = self.has_room();
         let mut interests = vec![
             PollFd::new(&self.parent.commands, PollFlags::IN),
             PollFd::new(&self.fuse.device, if has_room { PollFlags::IN } else { PollFlags::empty() }),
@@ -181,7 +195,12 @@ impl Process {
         interests.extend(self.network.interests(has_room));
 
         let until_tick = self.next_tick.saturating_duration_since(Instant::now());
-        match poll(&mut interests, Some(&Timespec { tv_sec: 0, tv_nsec: until_tick.subsec_nanos().into() })) {
+        let pause = if self.heap.has_room(buffer::allocated_bytes()) {
+            until_tick
+        } else {
+            until_tick.min(HEAP_CHECK_EVERY)
+        };
+        match poll(&mut interests, Some(&Timespec { tv_sec: 0, tv_nsec: pause.subsec_nanos().into() })) {
             Ok(_) | Err(Errno::INTR) => {
                 Ok(interests.iter().map(|interest| !interest.revents().is_empty()).collect())
             }
@@ -190,13 +209,13 @@ impl Process {
     }
 
     fn take_requests(&mut self) -> io::Result<()> {
-        while self.disk.has_room()
+        while self.has_room()
             && let Some(request) = self.fuse.next_request(self.disk.image.capacity_bytes)?
         {
             match request {
                 // The service is about to be killed, and must not see blocks that may be damaged.
                 Request::Read(..) if self.disk_error.is_some() => {}
-                Request::Read(io, extent) => self.disk.read(io, &extent),
+                Request::Read(io, extent) => self.disk.read(io, extent),
                 Request::Write { io, first_block, data } => self.step(Event::Write { io, first_block, data }),
                 Request::Flush(io) => self.step(Event::Flush(io)),
             }
@@ -287,6 +306,11 @@ impl Process {
 
     fn tick(&mut self) {
         self.step(Event::Tick);
+        self.disk.free_spare_buffers();
+        if self.heap.is_oversized(Instant::now()) {
+            self.network.free_buffers();
+            self.heap.shrink();
+        }
         let status = self.server.status();
         self.network.tick(matches!(status, Status::Leading { .. }));
         if let Status::Leading { caught_up, .. } = status {

@@ -134,6 +134,10 @@ impl Network {
         }
     }
 
+    pub fn free_buffers(&mut self) {
+        self.links.values_mut().for_each(|link| link.connection.free_buffers());
+    }
+
     /// Frames that the connection has delivered and that aren't handled yet are discarded.
     pub fn close(&mut self, id: LinkId) {
         if self.links.remove(&id).is_some() {

@@ -24,6 +24,7 @@ use std::{
 
 const COMMANDS_WITHIN: Duration = Duration::from_secs(300);
 const ABSENCE: Duration = Duration::from_secs(60);
+const RELEASES_MEMORY_WITHIN: Duration = Duration::from_secs(120);
 /// Longer than a region needs to get its stamp.
 const QUIET: Duration = Duration::from_secs(17);
 const SYSBENCH: &str =
@@ -73,20 +74,37 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
 }
 
 fn measure(lab: &mut Lab, report: &mut Report, count: usize, volume: &Path) -> Result<(), LabError> {
-    let roles = await_whole(lab, 2)?;
+    await_whole(lab, 2)?;
     if "rates".contains(&report.ask.only) {
         compare(lab, report, count, volume)?;
     }
     if "catch-up".contains(&report.ask.only) {
         catch_up(lab, report, volume)?;
     }
-    let [server, io] = ["volume-server", "volume-io"].map(|command| {
-        ["RssAnon:", "RssFile:"].map(|key| counter(lab, roles.primary, command, "status", key) >> 10)
-    });
+    if "memory".contains(&report.ask.only) {
+        memory(lab, report, volume)?;
+    }
+    Ok(())
+}
+
+/// The private memory of the primary's two processes.
+fn memory(lab: &mut Lab, report: &mut Report, volume: &Path) -> Result<(), LabError> {
+    let primary = await_whole(lab, 2)?.primary;
+    let mut used_kib = || -> u64 {
+        ["volume-server", "volume-io"]
+            .map(|command| counter(lab, primary, command, "status", "RssAnon:"))
+            .iter()
+            .sum()
+    };
+    shell(volume, &format!("{FIO} --rw=write --bs=1M --end_fsync=1"))?;
+    let busy = used_kib();
+    let idle = wait_until("the release of the memory", RELEASES_MEMORY_WITHIN, || {
+        let used = used_kib();
+        if used < busy / 2 { Ok(used) } else { Err(format!("{used} KiB are in use, after {busy} KiB")) }
+    })?;
+    let program = counter(lab, primary, "volume-io", "status", "RssFile:");
     report.note(format!(
-        "memory of the primary: {} MiB of its own, and {} MiB of the shared program",
-        server[0] + io[0],
-        io[1]
+        "memory of the primary: {busy} KiB of its own when busy, {idle} KiB when idle, and {program} KiB of the shared program"
     ));
     Ok(())
 }
