@@ -48,6 +48,8 @@ pub fn run() -> Result<(), Error> {
     unsafe { libc::signal(libc::SIGTERM, ask_to_stop as *const () as libc::sighandler_t) };
     // The death of this process would kill the service, and free little memory.
     let _not_permitted = fs::write("/proc/self/oom_score_adj", "-1000");
+    #[cfg(target_env = "gnu")]
+    release_large_buffers();
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
     let run = RunDirectory::of(settings.node, &settings.service);
     fs::DirBuilder::new().recursive(true).mode(0o700).create(run.path()).at("create", run.path())?;
@@ -55,6 +57,13 @@ pub fn run() -> Result<(), Error> {
     let link = Link::start(UnixListener::bind(&settings.socket).at("listen at", &settings.socket)?);
     serve(LocalCopy::new(Store::new(settings, run, listener)), &link);
     Ok(())
+}
+
+/// Without a fixed threshold, the allocator would keep the buffers of an adoption for as long as the server runs.
+#[cfg(target_env = "gnu")]
+fn release_large_buffers() {
+    // SAFETY: numbers only.
+    unsafe { libc::mallopt(libc::M_MMAP_THRESHOLD, 128 << 10) };
 }
 
 fn serve(mut copy: LocalCopy, link: &Link) {
