@@ -37,6 +37,7 @@ pub mod start_note;
 pub mod store;
 pub mod terminal;
 pub mod text_file;
+pub mod transfer;
 pub mod user;
 
 pub use cluster_core::nearest;

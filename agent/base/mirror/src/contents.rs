@@ -1,5 +1,6 @@
 //! Makes the content of one file equal to that of another, and writes only the blocks that differ.
 
+use holdfast_common::transfer::Counter;
 use rustix::{fs::SeekFrom, io::Errno};
 use std::{
     fs::File,
@@ -16,6 +17,10 @@ pub const PIECE_BYTES: usize = 256 << 10;
 pub const SHARE_BYTES_MIN: u64 = 16 << 20;
 const THREADS_MAX: usize = 8;
 
+pub fn threads_max() -> usize {
+    thread::available_parallelism().map_or(1, NonZero::get).min(THREADS_MAX)
+}
+
 pub struct Buffers {
     wanted: Vec<u8>,
     present: Vec<u8>,
@@ -30,6 +35,8 @@ impl Buffers {
 pub struct Files {
     pub source: File,
     pub target: File,
+    /// Counts the bytes that were made equal.
+    pub done: Counter,
 }
 
 impl Files {
@@ -45,9 +52,7 @@ impl Files {
         self.target.set_len(length)?;
         let threads = match compared / SHARE_BYTES_MIN {
             0 | 1 => return self.make_range_equal(0..length, buffers, is_cancelled),
-            shares => {
-                shares.min(thread::available_parallelism().map_or(1, NonZero::get).min(THREADS_MAX) as u64)
-            }
+            shares => shares.min(threads_max() as u64),
         };
         let share = length.div_ceil(threads).next_multiple_of(PIECE_BYTES as u64);
         let range = |index: u64| index * share..length.min((index + 1) * share);
@@ -91,6 +96,7 @@ impl Files {
             self.target.read_exact_at(&mut present[..read], offset)?;
             write_differences(&self.target, offset, &wanted[..read], &present[..read])?;
             offset += read as u64;
+            self.done.add(read as u64);
         }
         Ok(())
     }

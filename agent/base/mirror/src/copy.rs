@@ -4,10 +4,12 @@
 
 use crate::{
     Context as _, Entry, Error,
-    contents::{Buffers, Files},
-    if_exists,
+    batch::{BATCH_FILES, Comparison, make_all_equal},
+    contents::{Buffers, Files, SHARE_BYTES_MIN},
+    if_exists, summarize,
     unchanged::{Beginning, EqualFiles, TIME_RESOLUTION},
 };
+use holdfast_common::transfer::{Counter, Kind, Transfer};
 use rustix::{
     fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, XattrFlags},
     io::Errno,
@@ -40,9 +42,29 @@ pub enum Pass {
 #[derive(Clone, Debug, Default)]
 pub struct Mirror {
     equal: EqualFiles,
+    /// The size of all sources before the last early pass.
+    total_bytes: u64,
+    done: Counter,
 }
 
 impl Mirror {
+    /// Shows the progress of an adoption's pass over these sources, until the result is dropped.
+    pub fn show_progress(&mut self, workload: &str, pass: Pass, sources: &[PathBuf]) -> Transfer {
+        let kind = match pass {
+            Pass::Early => {
+                // The copy reports what can't be read.
+                let bytes = |source: &PathBuf| Some(summarize(&source.canonicalize().ok()?).ok()?.bytes);
+                self.total_bytes = sources.iter().filter_map(bytes).sum();
+                Kind::Adoption
+            }
+            // Measuring again would prolong the stop.
+            Pass::Last => Kind::LastPass,
+        };
+        let transfer = Transfer::begin(workload, kind, 0, self.total_bytes);
+        self.done = transfer.done.clone();
+        transfer
+    }
+
     /// Only this process may be able to change `target`.
     pub fn copy(
         &mut self,
@@ -55,7 +77,10 @@ impl Mirror {
         self.walk(pass, source, target, is_cancelled)?;
         // What has changed during a long copy would otherwise be left for the last pass.
         if pass == Pass::Early && began.elapsed() > 2 * TIME_RESOLUTION {
+            // These files were counted already.
+            let done = std::mem::take(&mut self.done);
             self.walk(pass, source, target, is_cancelled)?;
+            self.done = done;
         }
         Ok(())
     }
@@ -69,28 +94,36 @@ impl Mirror {
         is_cancelled: &dyn Fn() -> bool,
     ) -> Result<u64, Error> {
         let mut walk = Walk {
+            pass,
             is_cancelled,
+            done: &self.done,
             equal: &mut self.equal,
             beginning: (pass == Pass::Early).then(Beginning::examine).flatten(),
             hard_links: BTreeMap::new(),
             reused_inodes: BTreeSet::new(),
             buffers: Buffers::new(),
+            batch: Vec::new(),
             read_files: 0,
         };
         walk.entry(&Entry::existing(source)?, target)?;
+        walk.finish_batch()?;
         Ok(walk.read_files)
     }
 }
 
-/// Whether a later change of a file's content would show in its change time.
 #[derive(PartialEq, Eq)]
 enum Content {
+    /// A later change would show in the file's change time.
     Watched,
     Unwatched,
+    /// It is compared later, together with other files.
+    InBatch,
 }
 
 struct Walk<'a> {
+    pass: Pass,
     is_cancelled: &'a dyn Fn() -> bool,
+    done: &'a Counter,
     equal: &'a mut EqualFiles,
     /// `None` if nothing is added to `equal`.
     beginning: Option<Beginning>,
@@ -99,6 +132,7 @@ struct Walk<'a> {
     /// Files of the target with several names. Each can become the copy of only one file.
     reused_inodes: BTreeSet<u64>,
     buffers: Buffers,
+    batch: Vec<Comparison>,
     read_files: u64,
 }
 
@@ -109,6 +143,9 @@ impl Walk<'_> {
             return Err(Error::Cancelled);
         }
         let content = created.at("copy", &source.shown)?;
+        if content == Content::InBatch {
+            return if self.batch.len() < BATCH_FILES { Ok(()) } else { self.finish_batch() };
+        }
         if source.metadata.is_dir() {
             self.children(source, target)?;
         }
@@ -119,15 +156,26 @@ impl Walk<'_> {
         Ok(())
     }
 
+    fn finish_batch(&mut self) -> Result<(), Error> {
+        let compared = make_all_equal(&self.batch, self.is_cancelled);
+        if (self.is_cancelled)() {
+            return Err(Error::Cancelled);
+        }
+        compared?;
+        self.batch.drain(..).try_for_each(|Comparison { source, target, .. }| {
+            copy_attributes(&source, &target).at("copy the attributes of", &source.shown)
+        })
+    }
+
     fn children(&mut self, source: &Entry, target: &Path) -> Result<(), Error> {
         let (names, copy) = (source.names()?, Entry::existing(target)?);
         for surplus in copy.names()?.difference(&names) {
             remove(&target.join(surplus)).at("update", target)?;
         }
         for name in names {
-            if !self.equal.contains(&source.handle, &copy.handle, &name)
-                && let Some(child) = source.child(&name)?
-            {
+            if let Some(bytes) = self.equal.equal_bytes(&source.handle, &copy.handle, &name) {
+                self.done.add(bytes);
+            } else if let Some(child) = source.child(&name)? {
                 self.entry(&child, &target.join(name))?;
             }
         }
@@ -168,11 +216,18 @@ impl Walk<'_> {
         let files = Files {
             source: File::open(source.path())?,
             target: File::options().read(true).write(true).create(true).truncate(false).open(target)?,
+            done: self.done.clone(),
         };
+        self.read_files += 1;
+        // A large file gets several threads by itself, and new files are written in order.
+        let is_small = source.metadata.len() < 2 * SHARE_BYTES_MIN;
+        if self.pass == Pass::Last && is_small && files.target.metadata()?.len() > 0 {
+            self.batch.push(Comparison { source: source.try_clone()?, target: target.to_owned(), files });
+            return Ok(Content::InBatch);
+        }
         let is_watched =
             self.beginning.as_ref().is_some_and(|beginning| beginning.watch(&files.source, &source.metadata));
         files.make_equal(source.metadata.len(), &mut self.buffers, self.is_cancelled)?;
-        self.read_files += 1;
         Ok(if is_watched { Content::Watched } else { Content::Unwatched })
     }
 }

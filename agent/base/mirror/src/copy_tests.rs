@@ -222,6 +222,30 @@ fn the_shares_of_a_large_file_cover_all_of_it() {
     trees.mirror_and_compare();
 }
 
+#[test]
+fn the_last_pass_compares_all_files_of_several_batches() {
+    let trees = Trees::new();
+    for content in ["old", "new"] {
+        for number in 0..2 * BATCH_FILES + 3 {
+            trees.write(format!("{}/{number}", number % 3), format!("{content} {number}"));
+        }
+        trees.mirror_and_compare();
+    }
+}
+
+#[test]
+fn each_pass_counts_all_bytes_of_the_source() {
+    let trees = Trees::new();
+    trees.write("a", [1; 3_000]);
+    trees.write("b/c", [1; 500]);
+    let mut mirror = Mirror::default();
+    for pass in [Pass::Early, Pass::Last] {
+        let transfer = mirror.show_progress("mirror-test", pass, std::slice::from_ref(&trees.source));
+        mirror.copy(pass, &trees.source, &trees.target, &|| false).unwrap();
+        assert_eq!((transfer.done.get(), mirror.total_bytes), (3_500, 3_500));
+    }
+}
+
 /// A pass relies only on the change times of older files, and compares them in whole seconds.
 fn let_files_settle() {
     std::thread::sleep(TIME_RESOLUTION + Duration::from_millis(1_100));

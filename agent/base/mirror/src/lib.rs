@@ -1,13 +1,16 @@
 //! Copies and measures a directory tree that a running service may change.
 
+mod batch;
 mod contents;
 mod copy;
+mod estimate;
 pub mod marks;
 mod unchanged;
 mod walk;
 mod writers;
 
 pub use copy::{Mirror, Pass, mirror};
+pub use estimate::{StopEstimate, estimate_stop};
 pub use walk::{Entry, add_to_summary, summarize};
 
 use rustix::fs::{Mode, OFlags};

@@ -9,10 +9,10 @@
 //!   next such write sets the time. That also covers a process that this one can't see.
 //! - Any change on a file system that doesn't keep these rules, such as tmpfs, NFS, FUSE, ZFS or overlayfs.
 
-use crate::writers::written_inodes;
+use crate::{walk::stored_bytes, writers::written_inodes};
 use rustix::fs::{AtFlags, Stat, fstatfs, statat};
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     ffi::OsStr,
     fs::{File, Metadata},
     os::unix::fs::MetadataExt as _,
@@ -48,9 +48,9 @@ impl Version {
     }
 }
 
-/// The files that are known to equal their copies. No name is recorded, so a renamed directory can't confuse two files.
+/// The files that are known to equal their copies, with their sizes. No name is recorded, so a renamed directory can't confuse two files.
 #[derive(Clone, Debug, Default)]
-pub struct EqualFiles(BTreeSet<EqualPair>);
+pub struct EqualFiles(BTreeMap<EqualPair, u64>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct EqualPair {
@@ -63,17 +63,20 @@ impl EqualFiles {
     pub fn insert(&mut self, source: &Metadata, copy: &Metadata) {
         // A later pass would write another file's content through the copy's other name.
         if copy.nlink() == 1 {
-            self.0.insert(EqualPair { source: Version::of(source), copy: Version::of(copy) });
+            self.0.insert(
+                EqualPair { source: Version::of(source), copy: Version::of(copy) },
+                stored_bytes(source),
+            );
         }
     }
 
-    /// Whether the files with this name in the two directories are still equal.
-    pub fn contains(&self, source: &File, target: &File, name: &OsStr) -> bool {
-        let pair = || {
-            let source = Version::in_directory(source, name)?;
-            Some(EqualPair { source, copy: Version::in_directory(target, name)? })
-        };
-        !self.0.is_empty() && pair().is_some_and(|pair| self.0.contains(&pair))
+    /// The size of the files with this name in the two directories, if they are still equal.
+    pub fn equal_bytes(&self, source: &File, target: &File, name: &OsStr) -> Option<u64> {
+        if self.0.is_empty() {
+            return None;
+        }
+        let source = Version::in_directory(source, name)?;
+        self.0.get(&EqualPair { source, copy: Version::in_directory(target, name)? }).copied()
     }
 }
 

@@ -42,6 +42,16 @@ impl Entry {
         Ok(Some(Self { metadata: handle.metadata().at("read", &shown)?, handle, shown, depth }))
     }
 
+    pub(crate) fn try_clone(&self) -> io::Result<Self> {
+        let Self { handle, metadata, shown, depth } = self;
+        Ok(Self {
+            handle: handle.try_clone()?,
+            metadata: metadata.clone(),
+            shown: shown.clone(),
+            depth: *depth,
+        })
+    }
+
     /// Leads to the entry itself, also if that is a symbolic link.
     pub fn path(&self) -> PathBuf {
         path_of(&self.handle)
@@ -84,10 +94,13 @@ pub fn summarize(path: &Path) -> Result<DirectorySummary, Error> {
     Ok(summary)
 }
 
+/// The content of a regular file without its holes. Each name of the file gets an equal share.
+pub fn stored_bytes(entry: &Metadata) -> u64 {
+    if entry.is_file() { entry.len().min(entry.blocks() * 512) / entry.nlink().max(1) } else { 0 }
+}
+
 pub fn add_to_summary(summary: &mut DirectorySummary, entry: &Metadata) {
     summary.entries += 1;
-    if entry.is_file() {
-        summary.bytes += entry.len().min(entry.blocks() * 512) / entry.nlink().max(1);
-    }
+    summary.bytes += stored_bytes(entry);
     summary.modified_s = summary.modified_s.max(entry.mtime());
 }
