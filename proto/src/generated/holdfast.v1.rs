@@ -3043,7 +3043,7 @@ pub struct ApplyWorkloadsRequest {
         ::prost::alloc::string::String,
     >,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PlannedChange {
     #[prost(string, tag = "1")]
     pub workload: ::prost::alloc::string::String,
@@ -3066,6 +3066,9 @@ pub struct PlannedChange {
     /// In a dry run: the lines of a unified diff of its files.
     #[prost(string, repeated, tag = "8")]
     pub diff: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// In a dry run of an adoption: one for each node that has files to adopt, or couldn't tell.
+    #[prost(message, repeated, tag = "9")]
+    pub stop_estimates: ::prost::alloc::vec::Vec<StopEstimate>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ApplyWorkloadsResponse {
@@ -3546,6 +3549,73 @@ pub struct StartProblem {
     #[prost(bool, tag = "3")]
     pub certain: bool,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EstimateStopRequest {
+    /// By name or id.
+    #[prost(string, tag = "1")]
+    pub node: ::prost::alloc::string::String,
+    /// Absolute paths, and names of volumes of the container engine.
+    #[prost(string, repeated, tag = "2")]
+    pub paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "3")]
+    pub volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EstimateStopResponse {
+    /// Unset if the node has no files there.
+    #[prost(message, optional, tag = "1")]
+    pub estimate: ::core::option::Option<StopEstimate>,
+}
+/// The time of an adoption's last pass, during which the service is stopped.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StopEstimate {
+    #[prost(string, tag = "1")]
+    pub node: ::prost::alloc::string::String,
+    /// Unset if it is unknown. `problem` says why.
+    #[prost(uint64, optional, tag = "2")]
+    pub last_pass_ms: ::core::option::Option<u64>,
+    /// There wasn't enough time to examine all files, so the numbers cover only a part.
+    #[prost(bool, tag = "3")]
+    pub lower_bound: bool,
+    /// The files and directories that were examined.
+    #[prost(uint64, tag = "4")]
+    pub entries: u64,
+    /// The size of the files whose contents the last pass would compare.
+    #[prost(uint64, tag = "5")]
+    pub compared_bytes: u64,
+    #[prost(string, optional, tag = "6")]
+    pub problem: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListTransfersRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Only those on the host of the agent that is asked.
+    #[prost(bool, tag = "2")]
+    pub local: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListTransfersResponse {
+    /// Hosts that don't answer at once, or run an older version, are left out.
+    #[prost(message, repeated, tag = "1")]
+    pub transfers: ::prost::alloc::vec::Vec<Transfer>,
+}
+/// A long copy of a workload's data.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Transfer {
+    #[prost(string, tag = "1")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(enumeration = "TransferKind", tag = "2")]
+    pub kind: i32,
+    #[prost(uint64, tag = "3")]
+    pub done_bytes: u64,
+    /// Zero if it is unknown.
+    #[prost(uint64, tag = "4")]
+    pub total_bytes: u64,
+    /// At the average rate so far. Unset if it is unknown.
+    #[prost(uint64, optional, tag = "5")]
+    pub remaining_ms: ::core::option::Option<u64>,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExamineProjectRequest {
     /// By name or id. Empty: the node that is asked, or another one if it runs no containers.
@@ -3979,6 +4049,44 @@ impl LogEnd {
             "LOG_END_FAILED" => Some(Self::Failed),
             "LOG_END_REMOVED" => Some(Self::Removed),
             "LOG_END_MOVED" => Some(Self::Moved),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum TransferKind {
+    Unspecified = 0,
+    /// A pass of an adoption, while the service still runs.
+    Adoption = 1,
+    /// The last pass of an adoption, while the service is stopped.
+    LastPass = 2,
+    /// A copy of a volume catches up. The bytes are its position in the image.
+    CatchUp = 3,
+    Restore = 4,
+}
+impl TransferKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "TRANSFER_KIND_UNSPECIFIED",
+            Self::Adoption => "TRANSFER_KIND_ADOPTION",
+            Self::LastPass => "TRANSFER_KIND_LAST_PASS",
+            Self::CatchUp => "TRANSFER_KIND_CATCH_UP",
+            Self::Restore => "TRANSFER_KIND_RESTORE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "TRANSFER_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "TRANSFER_KIND_ADOPTION" => Some(Self::Adoption),
+            "TRANSFER_KIND_LAST_PASS" => Some(Self::LastPass),
+            "TRANSFER_KIND_CATCH_UP" => Some(Self::CatchUp),
+            "TRANSFER_KIND_RESTORE" => Some(Self::Restore),
             _ => None,
         }
     }
@@ -4832,6 +4940,56 @@ pub mod workload_service_client {
                 );
             self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
+        /// Measures how long the adoption of directories would stop their service. Changes nothing.
+        pub async fn estimate_stop(
+            &mut self,
+            request: impl tonic::IntoRequest<super::EstimateStopRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::EstimateStopResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::BytesCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.WorkloadService/EstimateStop",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.WorkloadService", "EstimateStop"));
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
+        }
+        /// Asks the hosts of a workload how far its adoption, its restore and the catch-ups of its copies have come.
+        pub async fn list_transfers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListTransfersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTransfersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::BytesCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.WorkloadService/ListTransfers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.WorkloadService", "ListTransfers"));
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
+        }
         /// Runs a command in a container of a workload. The first request has `start`, and the last response has `exit_code`.
         pub async fn exec_command(
             &mut self,
@@ -5089,6 +5247,22 @@ pub mod workload_service_server {
             request: tonic::Request<super::ExamineProjectRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ExamineProjectResponse>,
+            tonic::Status,
+        >;
+        /// Measures how long the adoption of directories would stop their service. Changes nothing.
+        async fn estimate_stop(
+            &self,
+            request: tonic::Request<super::EstimateStopRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::EstimateStopResponse>,
+            tonic::Status,
+        >;
+        /// Asks the hosts of a workload how far its adoption, its restore and the catch-ups of its copies have come.
+        async fn list_transfers(
+            &self,
+            request: tonic::Request<super::ListTransfersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTransfersResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the ExecCommand method.
@@ -6402,6 +6576,97 @@ pub mod workload_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ExamineProjectSvc(inner);
+                        let codec = crate::unary::BytesCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.WorkloadService/EstimateStop" => {
+                    #[allow(non_camel_case_types)]
+                    struct EstimateStopSvc<T: WorkloadService>(pub Arc<T>);
+                    impl<
+                        T: WorkloadService,
+                    > tonic::server::UnaryService<super::EstimateStopRequest>
+                    for EstimateStopSvc<T> {
+                        type Response = super::EstimateStopResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::EstimateStopRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as WorkloadService>::estimate_stop(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = EstimateStopSvc(inner);
+                        let codec = crate::unary::BytesCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.WorkloadService/ListTransfers" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListTransfersSvc<T: WorkloadService>(pub Arc<T>);
+                    impl<
+                        T: WorkloadService,
+                    > tonic::server::UnaryService<super::ListTransfersRequest>
+                    for ListTransfersSvc<T> {
+                        type Response = super::ListTransfersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListTransfersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as WorkloadService>::list_transfers(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListTransfersSvc(inner);
                         let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

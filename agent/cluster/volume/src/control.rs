@@ -104,6 +104,8 @@ pub struct Credentials {
 pub struct IoReport {
     pub status: Status,
     pub stream: Stream,
+    /// The position of the last catch-up in the image, in whole regions.
+    pub catch_up_bytes: u64,
     /// As in `VolumeReport`.
     pub behind_since: Option<WallTime>,
     pub capacity_bytes: u64,

@@ -108,6 +108,7 @@ fn every_method_beyond_a_viewer_is_audited_or_only_reads() {
         "TransferLeader",
     ];
     let reading = [
+        "EstimateStop",
         "ExamineNode",
         "ExamineProject",
         "ExamineRules",

@@ -158,6 +158,8 @@ const METHODS: &[(&str, &[(&str, Needs)])] = &[
             ("DiscardData", Needs::Role(Admin)),
             ("TakeOverSnapshots", Needs::Role(Admin)),
             ("StreamLogs", Needs::Role(Viewer)),
+            ("ListTransfers", Needs::Role(Viewer)),
+            ("EstimateStop", Needs::Role(Admin)),
             ("ExamineProject", Needs::Role(Admin)),
             ("ExecCommand", Needs::Role(Admin)),
             // The answer says which files exist on the host.

@@ -8,6 +8,7 @@ mod channels;
 mod clocks;
 pub mod connect;
 mod connections;
+pub mod copying;
 pub mod data_links;
 mod disk_space;
 mod disk_write;

@@ -23,7 +23,7 @@ use crate::{
     buffer::{self, Blocks},
     control::{Command, IoReport, Startup},
     error::{Context as _, Error},
-    image::{self, BLOCK_BYTES, CHUNK_BLOCKS, Image},
+    image::{self, BLOCK_BYTES, CHUNK_BLOCKS, Image, REGION_BYTES},
     say, settings,
     side_file::{self, PIECE_BLOCKS},
 };
@@ -96,6 +96,7 @@ struct Process {
     server: Server,
     effects: Vec<Effect<Blocks>>,
     stream: Option<(LinkId, Stream)>,
+    catch_up_block: u64,
     verifier: Option<Verifier>,
     disk_error: Option<String>,
     next_tick: Instant,
@@ -138,6 +139,7 @@ impl Process {
             node: startup.node,
             effects,
             stream: None,
+            catch_up_block: 0,
             verifier: None,
             disk_error: None,
             next_tick: Instant::now(),
@@ -371,6 +373,7 @@ impl Process {
             News::Received(link, Frame::ToStandby(message)) => {
                 let progress = match message {
                     ToStandby::Compare { first_block } => {
+                        self.catch_up_block = first_block.min(blocks);
                         Some(Stream::CatchingUp { percent: rough_percent(first_block, blocks) })
                     }
                     ToStandby::CaughtUp => Some(Stream::CaughtUp),
@@ -397,6 +400,7 @@ impl Process {
         IoReport {
             status: self.server.status(),
             stream: self.stream.map_or(Stream::Absent, |(_, stream)| stream),
+            catch_up_bytes: self.catch_up_block * BLOCK_BYTES / REGION_BYTES * REGION_BYTES,
             behind_since: self.disk.image.behind_since(),
             capacity_bytes: self.disk.image.capacity_bytes,
             waits_s: self.fuse.waits_s(),

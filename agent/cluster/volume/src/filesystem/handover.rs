@@ -60,7 +60,9 @@ impl Worker {
         let wanted = self.state().orders.also.clone();
         let further = self.new_directories(&wanted)?;
         let mut mirror = Mirror::default();
+        let sources: Vec<PathBuf> = further.values().cloned().chain([self.path().to_owned()]).collect();
         let mut copy = |pass| {
+            let _shown = mirror.show_progress(&self.service, pass, &sources);
             self.copy_or_create(&mut mirror, pass, self.path(), &data, &is_cancelled)?;
             self.copy_further(&mut mirror, pass, root, &further, &is_cancelled)
         };

@@ -85,17 +85,24 @@ pub struct State {
     needed_bytes: Option<u64>,
 }
 
+/// Whose file system it is, and where its files are.
+pub struct Places {
+    pub service: String,
+    pub run: RunDirectory,
+    /// As the workload names it.
+    pub path: PathBuf,
+    pub image: PathBuf,
+}
+
 pub struct Filesystem {
     worker: Arc<Worker>,
     thread: Option<JoinHandle<Result<(), Error>>>,
 }
 
 impl Filesystem {
-    /// `path` is as the workload names it. `blocks` is the file that the I/O process serves.
+    /// `blocks` is the file that the I/O process serves.
     pub fn start(
-        run: RunDirectory,
-        path: PathBuf,
-        image: PathBuf,
+        Places { service, run, path, image }: Places,
         blocks: Arc<File>,
         start: Start,
         orders: VolumeOrders,
@@ -113,6 +120,7 @@ impl Filesystem {
             needed_bytes: None,
         };
         let worker = Arc::new(Worker {
+            service,
             run,
             named_path: path,
             real_path: OnceLock::new(),
@@ -161,6 +169,7 @@ impl Filesystem {
 }
 
 struct Worker {
+    service: String,
     run: RunDirectory,
     named_path: PathBuf,
     real_path: OnceLock<PathBuf>,

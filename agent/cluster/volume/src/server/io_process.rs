@@ -114,6 +114,7 @@ impl IoProcess {
             report: IoReport {
                 status: Status::Pending,
                 stream: Stream::Absent,
+                catch_up_bytes: 0,
                 behind_since: image.label.behind_since,
                 capacity_bytes: image.capacity_bytes,
                 waits_s: 0,

@@ -4,6 +4,7 @@
 
 mod affected_files;
 mod capacity_limit;
+mod catch_up_progress;
 mod contacts;
 mod io_process;
 mod job;

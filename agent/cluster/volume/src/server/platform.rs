@@ -3,6 +3,7 @@
 use super::{
     affected_files::AffectedFiles,
     capacity_limit::CapacityLimit,
+    catch_up_progress::CatchUpProgress,
     contacts::Peers,
     io_process::IoProcess,
     job::{Job, Setback},
@@ -10,7 +11,7 @@ use super::{
 };
 use crate::{
     error::Error,
-    filesystem::{Filesystem, handover, mount},
+    filesystem::{Filesystem, Places, handover, mount},
     host, say,
 };
 use cluster_core::{
@@ -44,6 +45,7 @@ pub struct LocalCopy {
     cleaned_up_at: Option<Instant>,
     affected_files: AffectedFiles,
     capacity_limit: CapacityLimit,
+    catch_up: CatchUpProgress,
 }
 
 impl LocalCopy {
@@ -58,6 +60,7 @@ impl LocalCopy {
             cleaned_up_at: None,
             affected_files: AffectedFiles::default(),
             capacity_limit: CapacityLimit::default(),
+            catch_up: CatchUpProgress::default(),
         }
     }
 
@@ -77,10 +80,14 @@ impl LocalCopy {
         let Some(process) = self.store.process.as_ref().filter(|_| self.mount_setback.may_retry()) else {
             return;
         };
+        let places = Places {
+            service: self.store.service().to_owned(),
+            run: self.store.run.clone(),
+            path: orders.spec.path.clone().into(),
+            image: self.store.path(),
+        };
         self.filesystem = Some(Filesystem::start(
-            self.store.run.clone(),
-            orders.spec.path.clone().into(),
-            self.store.path(),
+            places,
             process.blocks.clone(),
             start,
             orders.volume.clone(),
@@ -105,6 +112,7 @@ impl LocalCopy {
         let progress = filesystem.map(|filesystem| filesystem.state().progress.clone()).unwrap_or_default();
         self.store.kept = progress.kept.or(self.store.kept.take());
         let process = self.store.process.as_ref();
+        self.catch_up.follow(self.store.service(), process.map(|process| &process.report));
         let is_new = orders.volume.system.is_none();
         let is_impaired = self.mount_setback.is_younger_than(IMPAIRED_FOR);
         let deletion = self.store.is_deleted().then(|| Error::DeletedImage(self.store.path()));

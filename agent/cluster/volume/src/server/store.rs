@@ -61,6 +61,10 @@ impl Store {
         }
     }
 
+    pub fn service(&self) -> &str {
+        &self.settings.service
+    }
+
     pub fn path(&self) -> PathBuf {
         self.settings.images.join(format!("{}.img", self.settings.service))
     }

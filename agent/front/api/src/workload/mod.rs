@@ -16,6 +16,8 @@ mod plan_links;
 mod projects;
 mod rollback;
 mod specs;
+mod stop_estimates;
+mod transfers;
 
 use crate::{
     errors, logs,
@@ -32,7 +34,7 @@ use cluster_core::{
     ledger::{Body, Feature, Ledger, LossScope, RehearsalChange, Reply, Workload},
     text::catalogue::starts,
 };
-use futures::stream::BoxStream;
+use futures::{future, stream::BoxStream};
 use holdfast_config::workload::message::from_wire;
 use holdfast_proto::v1::{
     self, workload_service_client::WorkloadServiceClient, workload_service_server::WorkloadService,
@@ -487,6 +489,24 @@ impl WorkloadService for WorkloadApi {
         projects::examine(&self.0, &call, request.into_inner()).await.map(Response::new)
     }
 
+    async fn estimate_stop(
+        &self,
+        request: Request<v1::EstimateStopRequest>,
+    ) -> Result<Response<v1::EstimateStopResponse>, Status> {
+        Call::check_origin(&request, &self.0.backend)?;
+        let call = Call::of(&request, &self.0.backend);
+        stop_estimates::answer(&self.0, &call, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn list_transfers(
+        &self,
+        request: Request<v1::ListTransfersRequest>,
+    ) -> Result<Response<v1::ListTransfersResponse>, Status> {
+        Call::check_origin(&request, &self.0.backend)?;
+        let call = Call::of(&request, &self.0.backend);
+        transfers::list(&self.0, &call, request.into_inner()).await.map(Response::new)
+    }
+
     type ExecCommandStream = exec::Responses;
 
     /// Forwarded to the node that runs the container.
@@ -550,7 +570,14 @@ impl WorkloadApi {
                 .backend
                 .read(|ledger| plan::dry_run(ledger, &live, actor, specs.clone(), if_version))?;
             plan_files::add_diffs(&self.0, &specs, &mut changes);
-            plan_hosts::add_problems(&self.0, call, &specs, &mut changes).await;
+            let problems = plan_hosts::add_problems(&self.0, call, &specs, &mut changes);
+            let estimates = specs.iter().map(|spec| stop_estimates::of_workload(&self.0, call, spec));
+            let ((), estimates) = future::join(problems, future::join_all(estimates)).await;
+            for (spec, estimates) in specs.iter().zip(estimates) {
+                if let Some(change) = changes.iter_mut().find(|change| change.workload == spec.name) {
+                    change.stop_estimates = estimates;
+                }
+            }
             return Ok(v1::ApplyWorkloadsResponse { changes });
         }
         plan_hosts::check_programs(&self.0, call, &specs).await?;

@@ -47,6 +47,7 @@ pub fn changes(before: &BTreeMap<String, u64>, after: &[(String, u64)]) -> Vec<v
         nodes: Vec::new(),
         notes: Vec::new(),
         cannot_start: false,
+        stop_estimates: Vec::new(),
         stopped: false,
         diff: Vec::new(),
     };

@@ -52,7 +52,7 @@ fn adopted_from(spec: &WorkloadSpec) -> Option<&str> {
 
 /// Takes `from` out of a database that has had a primary, where it means nothing any more. A volume gets the node on
 /// which its service has last run, because only that one needs to have the directory.
-fn without_past_adoption(ledger: &Ledger, spec: &WorkloadSpec) -> WorkloadSpec {
+pub fn without_past_adoption(ledger: &Ledger, spec: &WorkloadSpec) -> WorkloadSpec {
     let mut spec = spec.clone();
     let has_begun = Database::named(ledger, &spec.name)
         .is_some_and(|known| known.roles.primary.is_some() || known.roles.system.is_some());

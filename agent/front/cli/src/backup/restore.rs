@@ -11,7 +11,7 @@ use crate::{
     error::CliError,
     session::Session,
     text::{absolute, or_dash},
-    workload::{progress, state},
+    workload::{progress, state, transfers::Reporter},
 };
 use clap::Args;
 use holdfast_proto::v1::{
@@ -89,6 +89,7 @@ pub async fn restore(session: &Session, client: &CliClient, args: RestoreArgs) -
     }
     let (before, ordered_at) = (generation(&workload, index), Instant::now());
     let mut has_begun = false;
+    let mut transfers = Reporter::start();
     let place = loop {
         has_begun |= generation(&workload, index) > before || ordered_at.elapsed() > BEGINS_WITHIN;
         match outcome(&workload, index, before, has_begun) {
@@ -96,6 +97,7 @@ pub async fn restore(session: &Session, client: &CliClient, args: RestoreArgs) -
             Some(Err(why)) => return Err(progress::failed(client, &workload.name, why).await),
             None => tokio::time::sleep(POLL).await,
         }
+        transfers.report(client, &workload).await;
         workload = client.follow_workload(&workload.name).await?;
     };
     session.answer(&workload, |_| format!("{name} runs on {place} with the data of {which}.\n"))?;

@@ -246,6 +246,8 @@ impl CliClient {
         list_workloads(ListWorkloadsRequest) -> ListWorkloadsResponse by WorkloadServiceClient within REQUEST_LIMIT;
         get_workload(GetWorkloadRequest) -> GetWorkloadResponse by WorkloadServiceClient within REQUEST_LIMIT;
         examine_project(ExamineProjectRequest) -> ExamineProjectResponse by WorkloadServiceClient within STORE_LIMIT;
+        estimate_stop(EstimateStopRequest) -> EstimateStopResponse by WorkloadServiceClient within REQUEST_LIMIT;
+        list_transfers(ListTransfersRequest) -> ListTransfersResponse by WorkloadServiceClient within STATUS_LIMIT;
         list_backups(ListBackupsRequest) -> ListBackupsResponse by WorkloadServiceClient within REQUEST_LIMIT;
         list_failures(ListFailuresRequest) -> ListFailuresResponse by FailureServiceClient within REQUEST_LIMIT;
         get_failure(GetFailureRequest) -> GetFailureResponse by FailureServiceClient within REQUEST_LIMIT;

@@ -5,7 +5,7 @@ use super::{
     compose::{self, ComposeArgs},
     files, order,
     prune::Prune,
-    stop, wait,
+    stop, transfers, wait,
 };
 use crate::{
     client::{CliClient, request_ids},
@@ -209,6 +209,9 @@ fn planned(change: &PlannedChange, dry_run: bool) -> String {
     };
     for note in &change.notes {
         out.push_str(&format!("  {}\n", or_dash(note)));
+    }
+    for estimate in &change.stop_estimates {
+        out.push_str(&format!("  {}\n", transfers::describe_stop(estimate)));
     }
     for line in &change.diff {
         out.push_str(&format!("  {}\n", clean(&line.replace('\t', "    "))));

@@ -1,5 +1,6 @@
 //! `holdfast workload switch`, `rebuild` and `promote`, and what `workload show` says of a database.
 
+use super::transfers::Reporter;
 use crate::{
     client::CliClient,
     error::CliError,
@@ -199,12 +200,14 @@ pub async fn wait(
     is_done: impl Fn(&Database) -> bool,
 ) -> Result<Workload, CliError> {
     let (mut seen, mut since) = (Database::default(), Instant::now());
+    let mut transfers = Reporter::start();
     loop {
         let workload = client.follow_workload(name).await?;
         let now = roles(&workload).cloned().unwrap_or_default();
         if is_done(&now) {
             return Ok(workload);
         }
+        transfers.report(client, &workload).await;
         let downloads = now.servers.iter().any(|server| {
             Some(&server.node) == now.restoring_on.as_ref() && server.role() != ServerRole::Absent
         });

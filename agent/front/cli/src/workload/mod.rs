@@ -25,6 +25,7 @@ mod spec_text;
 pub(super) mod state;
 mod steady;
 pub(super) mod stop;
+pub(super) mod transfers;
 mod volume;
 pub(super) mod wait;
 mod warnings;
@@ -145,7 +146,12 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
         WorkloadCommand::List => list(session, &client).await?,
         WorkloadCommand::Show { workload } => {
             let answer = client.get_workload(GetWorkloadRequest { name: workload }).await?;
-            session.answer(&answer.workload.unwrap_or_default(), |w| show(w, session.view))?;
+            let workload = answer.workload.unwrap_or_default();
+            let transfers =
+                if session.json() { Vec::new() } else { transfers::lines(&client, &workload).await };
+            let transfers =
+                if transfers.is_empty() { String::new() } else { format!("\n{}\n", transfers.join("\n")) };
+            session.answer(&workload, |w| show(w, session.view) + &transfers)?;
         }
         WorkloadCommand::Logs(args) => logs::print(session, &client, args).await?,
         WorkloadCommand::Exec(args) => return exec::run(session, &client, args).await,

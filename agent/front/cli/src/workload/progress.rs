@@ -1,6 +1,6 @@
 //! What commands print while they wait for a workload: each reason once, and the output of an instance that has failed.
 
-use super::steady::Steadiness;
+use super::{steady::Steadiness, transfers::Reporter};
 use crate::{
     client::CliClient,
     error::CliError,
@@ -52,6 +52,7 @@ pub struct Progress {
     /// An instance in a crash loop shows its reason only at times.
     last_obstacle: Option<Obstacle>,
     steadiness: Steadiness,
+    transfers: Reporter,
 }
 
 impl Progress {
@@ -64,6 +65,7 @@ impl Progress {
             failed: BTreeSet::new(),
             last_obstacle: None,
             steadiness: Steadiness::default(),
+            transfers: Reporter::start(),
         }
     }
 
@@ -76,6 +78,9 @@ impl Progress {
 
     /// Prints what is new. `status` says how far the change is, in case that nothing is wrong.
     pub async fn report(&mut self, client: &CliClient, workload: &Workload, status: &str) {
+        if self.transfers.report(client, workload).await {
+            self.printed_after = self.began.elapsed();
+        }
         let knew_failure = self.printed.contains(&Topic::Failure);
         let Some(line) = self.next_line(workload, status, self.began.elapsed()) else { return };
         eprintln!("{line}");

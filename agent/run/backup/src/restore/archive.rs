@@ -2,7 +2,10 @@
 
 use crate::{
     DataError, Snapshot,
-    restic::{Restic, process::Job},
+    restic::{
+        Restic,
+        process::{Event, Job},
+    },
 };
 use std::{
     fs::DirBuilder,
@@ -26,11 +29,22 @@ enum UnpackError {
 }
 
 /// Creates the directory `target` with the files of the snapshot. restic checks the hash of everything that it reads.
-pub(crate) fn restore(restic: &Restic<'_>, snapshot: &Snapshot, target: &Path) -> Result<(), DataError> {
+pub(crate) fn restore(
+    restic: &Restic<'_>,
+    snapshot: &Snapshot,
+    target: &Path,
+    watch: &mut dyn FnMut(Event<'_>),
+) -> Result<(), DataError> {
     DirBuilder::new().mode(0o700).create(target).map_err(DataError::io("create", target))?;
     let (reader, writer) = io::pipe().map_err(DataError::Spawn)?;
     let args = ["dump", "--no-lock", &snapshot.id, FILE].map(Into::into).into();
-    let job = Job { action: "restoring a snapshot of", args, output: Some(writer), ..Job::default() };
+    let job = Job {
+        action: "restoring a snapshot of",
+        args,
+        output: Some(writer),
+        watch: Some(watch),
+        ..Job::default()
+    };
     let failed = DataError::io("unpack the snapshot in", target);
     thread::scope(|scope| {
         let unpacker = scope.spawn(|| unpack(reader, target));

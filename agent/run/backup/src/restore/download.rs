@@ -13,7 +13,10 @@ use crate::{
     snapshot::Format,
 };
 use cluster_core::text::ToText;
-use holdfast_common::mounts::volume::{BYTES_PER_INODE, SpaceRequests};
+use holdfast_common::{
+    mounts::volume::{BYTES_PER_INODE, SpaceRequests},
+    transfer::{Kind, Transfer},
+};
 use serde::Deserialize;
 use std::{
     collections::BTreeMap,
@@ -198,8 +201,18 @@ impl<'a> Download<'a> {
             // What an earlier attempt left.
             part.work.clear().map_err(DataError::io("remove an incomplete restore in", &part.work.path))?;
         }
+        let transfer = Transfer::begin(&restic.settings.workload, Kind::Restore, 0, self.bytes());
+        let mut progress = Progress::new("restored", self.bytes());
+        let mut watch = |event: Event<'_>| {
+            if let Event::Tick { pid } = event
+                && let Some(written) = account(pid, "wchar: ")
+            {
+                transfer.done.set(written);
+                progress.update(written);
+            }
+        };
         if self.snapshot.content.format == Format::Archive {
-            return archive::restore(restic, self.snapshot, &target);
+            return archive::restore(restic, self.snapshot, &target, &mut watch);
         }
         let mut pairs: Vec<OsString> = Vec::new();
         for part in &self.inner {
@@ -223,12 +236,6 @@ impl<'a> Download<'a> {
             args.push("--sparse".into());
         }
         args.push(self.snapshot.id.clone().into());
-        let mut progress = Progress::new("restored", self.bytes());
-        let mut watch = |event: Event<'_>| {
-            if let Event::Tick { pid } = event {
-                progress.update(account(pid, "wchar: ").unwrap_or(0));
-            }
-        };
         let action = "restoring a snapshot of";
         restic.run(Job { action, args, wrapper, watch: Some(&mut watch), ..Job::default() }).map(drop)
     }

@@ -6,7 +6,10 @@ use crate::{
     project::{ANONYMOUS, Choice, Import, Project, Source, is_within, overlap},
 };
 use cluster_core::ledger::{DirectorySummary, FoundDirectory};
-use holdfast_common::mounts::volume::{BYTES_PER_INODE, SpaceRequests};
+use holdfast_common::{
+    mounts::volume::{BYTES_PER_INODE, SpaceRequests},
+    transfer::Transfer,
+};
 use holdfast_mirror::{Context as _, Pass, marks};
 use std::{
     fs,
@@ -167,6 +170,11 @@ impl Storage {
             space(source).saturating_sub(copied)
         };
         volume.make_room(&self.root, sources.iter().map(missing).sum());
+    }
+
+    /// Shows the progress of a pass over these sources, until the result is dropped.
+    pub fn show_progress(&mut self, workload: &str, pass: Pass, sources: &[PathBuf]) -> Transfer {
+        self.mirror.show_progress(workload, pass, sources)
     }
 
     /// One pass of a copy. A later pass writes only what has changed.

@@ -87,8 +87,7 @@ pub struct ExistingContainer {
 }
 
 pub async fn examine(question: Question) -> Result<Findings, Error> {
-    let socket = Some(find_socket()).filter(|socket| socket.exists()).ok_or(Error::NoDocker)?;
-    let docker = connect(&socket).await.map_err(Error::Engine)?;
+    let docker = connect_to_engine().await?;
     let mut findings = Findings::default();
     for name in question.networks {
         if let Some(found) = super::networks::find(&docker, &name).await? {
@@ -136,6 +135,18 @@ pub async fn examine(question: Question) -> Result<Findings, Error> {
         findings.edits.extend(found.map(|found| (name, found)));
     }
     Ok(findings)
+}
+
+async fn connect_to_engine() -> Result<Docker, Error> {
+    let socket = Some(find_socket()).filter(|socket| socket.exists()).ok_or(Error::NoDocker)?;
+    connect(&socket).await.map_err(Error::Engine)
+}
+
+/// Leaves out the volumes whose files aren't in a directory of this host.
+pub async fn directories_of_volumes(names: &[String]) -> Result<Vec<PathBuf>, Error> {
+    let docker = connect_to_engine().await?;
+    let found = try_join_all(names.iter().map(|name| docker.inspect_volume(name))).await?;
+    Ok(found.iter().filter_map(volumes::directory_of).collect())
 }
 
 fn describe(original: &Original) -> ExistingContainer {

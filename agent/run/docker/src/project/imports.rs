@@ -24,8 +24,18 @@ impl Provider {
     }
 
     pub(super) async fn copy_in(&self, pass: Pass, project: &Project) -> Result<(), Error> {
-        for (path, Import { source, replaces, .. }) in self.pending_imports(project).await? {
-            let directory = self.directory_of(&source).await?;
+        let pending = self.pending_imports(project).await?;
+        if pending.is_empty() {
+            return Ok(());
+        }
+        let mut directories = Vec::new();
+        for (_, import) in &pending {
+            directories.push(self.directory_of(&import.source).await?);
+        }
+        let (workload, sources) = (self.settings.workload.clone(), directories.clone());
+        let _shown =
+            self.with_storage(move |storage| Ok(storage.show_progress(&workload, pass, &sources))).await?;
+        for ((path, Import { source, replaces, .. }), directory) in pending.into_iter().zip(directories) {
             let is_outdated = replaces.is_none()
                 && marks::copied_to(&directory).is_some_and(|copied_to| copied_to == self.settings.workload);
             let project = project.clone();

@@ -27,7 +27,8 @@ mod volumes;
 
 pub use edited::EditedSource;
 pub use examine::{
-    ExistingContainer, ExistingSource, Findings, HostState, Question, examine, examine_host, host_identity,
+    ExistingContainer, ExistingSource, Findings, HostState, Question, directories_of_volumes, examine,
+    examine_host, host_identity,
 };
 pub use give_back::GiveBack;
 pub use holdfast_mirror::marks::copied_with_parent_to as former_copy_of;

@@ -5,7 +5,7 @@ use super::{
     directories::Directories,
     edits, images, imports, invalid, is_own_file, loans,
     outside::Outside,
-    sharing, sources, spec,
+    sharing, sources, spec, stop_estimate,
     stored::{NewSecret, Stored},
 };
 use crate::{
@@ -260,7 +260,10 @@ impl Draft {
                 (FileSource::Secret(secret.name.clone()), Some(secret))
             }
         };
-        let notes = self.notes(&translation, earlier.as_ref(), dry_run);
+        let mut notes = self.notes(&translation, earlier.as_ref(), dry_run);
+        if dry_run && earlier.is_none() {
+            notes.extend(stop_estimate::note(client, &translation.project).await);
+        }
         let spec = self.into_spec(translation, source);
         super::networks::check_ports(&spec, workloads)?;
         Ok(Completed { spec, new_secret, notes, is_dry_run: dry_run, replaces_data, is_unproven })

@@ -19,6 +19,7 @@ pub(super) mod show;
 mod small_files;
 mod sources;
 mod spec;
+mod stop_estimate;
 mod stored;
 
 use crate::{client::CliClient, error::CliError};
