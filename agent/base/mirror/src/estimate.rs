@@ -42,6 +42,8 @@ pub fn estimate_stop(sources: &[PathBuf], limit: Duration) -> Result<StopEstimat
 
 struct Trial {
     written_inodes: BTreeSet<u64>,
+    /// The files with several names that are counted already.
+    linked_inodes: BTreeSet<u64>,
     /// In seconds since 1970.
     busy_since: i64,
     deadline: Instant,
@@ -54,6 +56,7 @@ impl Trial {
     fn new(written_inodes: BTreeSet<u64>, busy_since: i64, limit: Duration) -> Self {
         Self {
             written_inodes,
+            linked_inodes: BTreeSet::new(),
             busy_since,
             deadline: Instant::now() + limit,
             found: StopEstimate::default(),
@@ -115,7 +118,11 @@ impl Trial {
         about: &Metadata,
         open: impl FnOnce() -> Result<Option<Entry>, Error>,
     ) -> Result<(), Error> {
-        let bytes = stored_bytes(about);
+        if about.nlink() > 1 && !self.linked_inodes.insert(about.ino()) {
+            return Ok(());
+        }
+        // Its other names may be outside of the sources.
+        let bytes = stored_bytes(about) * about.nlink();
         self.found.compared_bytes += bytes;
         if bytes == 0 || self.sampled_bytes >= SAMPLE_BYTES {
             return Ok(());
@@ -163,6 +170,16 @@ mod tests {
         assert_eq!((found.entries, found.is_lower_bound), (3, false));
         let all_new = Trial::new(BTreeSet::new(), 0, ENOUGH).run(&sources).unwrap();
         assert_eq!(all_new.compared_bytes, 3_500);
+    }
+
+    #[test]
+    fn a_file_counts_once_wherever_its_other_names_are() {
+        let tree = tree();
+        for name in ["tables/again", "outside"] {
+            fs::hard_link(tree.path().join("tables/open"), tree.path().join(name)).unwrap();
+        }
+        let found = estimate_stop(&[tree.path().join("tables")], ENOUGH).unwrap();
+        assert_eq!((found.entries, found.compared_bytes), (2, 3_000));
     }
 
     #[test]

@@ -72,6 +72,8 @@ pub enum Command {
     },
     /// Finish a slow comparison at the full rate.
     Hurry,
+    /// Keep the memory of a busy volume from now on.
+    KeepMemory,
     Exit,
 }
 
@@ -104,7 +106,7 @@ pub struct Credentials {
 pub struct IoReport {
     pub status: Status,
     pub stream: Stream,
-    /// The position of the last catch-up in the image, in whole regions.
+    /// The position of the last catch-up in the image, rounded down to limit the number of reports.
     pub catch_up_bytes: u64,
     /// As in `VolumeReport`.
     pub behind_since: Option<WallTime>,

@@ -23,7 +23,7 @@ use crate::{
     buffer::{self, Blocks},
     control::{Command, IoReport, Startup},
     error::{Context as _, Error},
-    image::{self, BLOCK_BYTES, CHUNK_BLOCKS, Image, REGION_BYTES},
+    image::{self, BLOCK_BYTES, CHUNK_BLOCKS, Image},
     say, settings,
     side_file::{self, PIECE_BLOCKS},
 };
@@ -63,6 +63,7 @@ const WORK_EVERY: Duration = Duration::from_millis(5);
 const HEAP_CHECK_EVERY: Duration = Duration::from_millis(1);
 const QUIET_AFTER: Duration = Duration::from_secs(15);
 const BACKLOG_BLOCKS: u64 = (7 << 20) / BLOCK_BYTES;
+const PROGRESS_STEP_BLOCKS: u64 = (2 << 20) / BLOCK_BYTES;
 const BUFFERED_BLOCKS: u64 = (1 << 20) / BLOCK_BYTES;
 
 pub fn run() -> Result<(), Error> {
@@ -302,6 +303,7 @@ impl Process {
                 self.verifier.insert(Verifier::new(order, self.node, blocks, standbys)).is_slow = is_slow;
             }
             Command::Hurry => self.verifier.iter_mut().for_each(|verifier| verifier.is_slow = false),
+            Command::KeepMemory => self.heap.keep_large(Instant::now()),
             Command::Exit => unreachable!("it ends the loop"),
         }
     }
@@ -400,7 +402,7 @@ impl Process {
         IoReport {
             status: self.server.status(),
             stream: self.stream.map_or(Stream::Absent, |(_, stream)| stream),
-            catch_up_bytes: self.catch_up_block * BLOCK_BYTES / REGION_BYTES * REGION_BYTES,
+            catch_up_bytes: self.catch_up_block / PROGRESS_STEP_BLOCKS * PROGRESS_STEP_BLOCKS * BLOCK_BYTES,
             behind_since: self.disk.image.behind_since(),
             capacity_bytes: self.disk.image.capacity_bytes,
             waits_s: self.fuse.waits_s(),

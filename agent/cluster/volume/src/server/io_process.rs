@@ -3,6 +3,7 @@
 use super::{
     contacts::{self, Peers},
     job::Job,
+    memory_limit,
 };
 use crate::{
     IO_COMMAND,
@@ -100,6 +101,7 @@ impl IoProcess {
         let (input, output) = child.stdin.take().zip(child.stdout.take()).expect("both are pipes");
         let (commands, to_write) = mpsc::channel();
         thread::spawn(move || write_commands(&to_write, input));
+        memory_limit::watch(child.id(), commands.clone());
         let (read, reports) = mpsc::channel();
         thread::spawn(move || {
             let mut reports =

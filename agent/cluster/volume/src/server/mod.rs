@@ -8,6 +8,7 @@ mod catch_up_progress;
 mod contacts;
 mod io_process;
 mod job;
+mod memory_limit;
 mod platform;
 mod store;
 

@@ -15,7 +15,7 @@ use crate::{
 use cluster_core::text::ToText;
 use holdfast_common::{
     mounts::volume::{BYTES_PER_INODE, SpaceRequests},
-    transfer::{Kind, Transfer},
+    transfer::Counter,
 };
 use serde::Deserialize;
 use std::{
@@ -164,11 +164,15 @@ impl<'a> Download<'a> {
     }
 
     /// Writes the snapshot and reads it back. Returns the data directory, and the same for each file system inside.
-    pub fn run(&self, restic: &Restic<'_>) -> Result<(PathBuf, Vec<(Directory, PathBuf)>), DataError> {
-        let mut result = self.try_run(restic);
+    pub fn run(
+        &self,
+        restic: &Restic<'_>,
+        done: &Counter,
+    ) -> Result<(PathBuf, Vec<(Directory, PathBuf)>), DataError> {
+        let mut result = self.try_run(restic, done);
         for _ in 1..ATTEMPTS {
             if matches!(result, Err(DataError::Damaged { .. })) {
-                result = self.try_run(restic);
+                result = self.try_run(restic, done);
             }
         }
         result?;
@@ -195,19 +199,18 @@ impl<'a> Download<'a> {
         Ok((new, inner))
     }
 
-    fn try_run(&self, restic: &Restic<'_>) -> Result<(), DataError> {
+    fn try_run(&self, restic: &Restic<'_>, done: &Counter) -> Result<(), DataError> {
         let target = self.data.new_path();
         for part in self.inner.iter().chain([&self.data]) {
             // What an earlier attempt left.
             part.work.clear().map_err(DataError::io("remove an incomplete restore in", &part.work.path))?;
         }
-        let transfer = Transfer::begin(&restic.settings.workload, Kind::Restore, 0, self.bytes());
         let mut progress = Progress::new("restored", self.bytes());
         let mut watch = |event: Event<'_>| {
             if let Event::Tick { pid } = event
                 && let Some(written) = account(pid, "wchar: ")
             {
-                transfer.done.set(written);
+                done.set(written);
                 progress.update(written);
             }
         };

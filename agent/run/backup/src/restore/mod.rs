@@ -20,6 +20,7 @@ use cluster_core::{
     text::{Text, ToText},
 };
 use download::Download;
+use holdfast_common::transfer::{Kind, Transfer};
 use std::{fs, path::PathBuf};
 
 /// What [`crate::restore_if_needed`] found.
@@ -268,7 +269,10 @@ pub(crate) fn restore_snapshot(
         snapshot.node,
         output::size(download.bytes())
     ));
-    let (new, inner) = download.run(&restic)?;
+    // It lasts until the files are synced, which may take longer than their download.
+    let transfer = Transfer::begin(&restic.settings.workload, Kind::Restore, 0, download.bytes());
+    let (new, inner) = download.run(&restic, &transfer.done)?;
+    transfer.done.set(download.bytes());
     if let Some(access) = snapshot.content.access {
         access.apply(&new).map_err(DataError::io("change the owner of", &new))?;
     }

@@ -1,7 +1,10 @@
 //! Keeps a reserve of memory for buffers: a large one while the volume is busy, and a small one otherwise.
 //!
-//! A thread that needs a new page may wait until the kernel has freed one, and the kernel may wait for writes to this volume.
-//! So another thread enlarges the reserve. Until it has, the volume continues with as many requests as the small one holds.
+//! If memory is short, a thread that needs new pages waits until the kernel has freed some. So another thread enlarges the
+//! reserve. Until it has, the volume continues with about as many requests as the small one holds.
+//!
+//! That makes such waits of the serving thread rare, but not impossible. Where one could last forever, the reserve must stay
+//! large (`server::memory_limit`).
 
 #[cfg_attr(not(target_env = "gnu"), path = "other_allocator.rs")]
 pub mod allocator;
@@ -35,6 +38,7 @@ pub struct Heap {
     is_large: Arc<AtomicBool>,
     /// When the volume last needed the large reserve. `None` while it is neither there nor requested.
     busy_at: Option<Instant>,
+    may_shrink: bool,
 }
 
 impl Heap {
@@ -56,7 +60,7 @@ impl Heap {
                 has_grown.store(size == Size::Large, Ordering::Relaxed);
             }
         })?;
-        Ok(Self { requests, is_large, busy_at: None })
+        Ok(Self { requests, is_large, busy_at: None, may_shrink: true })
     }
 
     /// Whether more input may be read while buffers use this much. The large reserve needs no limit beside those of the queues.
@@ -70,8 +74,15 @@ impl Heap {
         }
     }
 
+    pub fn keep_large(&mut self, now: Instant) {
+        self.may_shrink = false;
+        self.grow_if_needed(BUSY_FROM_BYTES, now);
+    }
+
     pub fn is_oversized(&self, now: Instant) -> bool {
-        self.is_large.load(Ordering::Relaxed) && self.busy_at.is_some_and(|at| now >= at + SHRINKS_AFTER)
+        self.may_shrink
+            && self.is_large.load(Ordering::Relaxed)
+            && self.busy_at.is_some_and(|at| now >= at + SHRINKS_AFTER)
     }
 
     pub fn shrink(&mut self) {
@@ -89,6 +100,10 @@ impl Heap {
 mod tests {
     use super::*;
 
+    fn await_growth(heap: &Heap) {
+        holdfast_wait::until("the large reserve", || heap.has_room(BUSY_FROM_BYTES));
+    }
+
     #[test]
     fn input_is_limited_until_the_reserve_has_grown_and_again_after_a_quiet_time() {
         // Each change of the size lasts until the test receives it.
@@ -105,9 +120,7 @@ mod tests {
             assert!(!heap.is_oversized(after(5)), "it is still growing");
 
             assert_eq!(resized.recv(), Ok(Size::Large));
-            while !heap.has_room(much) {
-                thread::yield_now();
-            }
+            await_growth(&heap);
             heap.grow_if_needed(little, after(2));
             assert!(!heap.is_oversized(after(1)) && heap.is_oversized(after(2)));
 
@@ -117,5 +130,14 @@ mod tests {
         }
         drop(heap);
         assert!(resized.recv().is_err(), "nothing else was requested");
+    }
+
+    #[test]
+    fn a_reserve_that_must_stay_large_grows_at_once_and_never_shrinks() {
+        let mut heap = Heap::resized_by(|size| assert_eq!(size, Size::Large)).unwrap();
+        let start = Instant::now();
+        heap.keep_large(start);
+        await_growth(&heap);
+        assert!(!heap.is_oversized(start + 2 * SHRINKS_AFTER));
     }
 }

@@ -1,0 +1,79 @@
+//! Finds out whether the I/O process is subject to a memory limit of cgroup v1.
+//!
+//! At such a limit, a process that needs a page waits until dirty pages are written. If those are the volume's, the I/O process
+//! would wait for itself. So it must keep all memory that it may need. cgroup v2 slows the writers down instead.
+
+use crate::control::Command;
+use std::{fs, path::Path, sync::mpsc::Sender, thread, time::Duration};
+
+const HIERARCHY: &str = "/sys/fs/cgroup/memory";
+/// A limit may be set while the volume runs.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// The kernel shows a number near the largest one for a group without a limit.
+const NO_LIMIT_FROM: u64 = 1 << 62;
+
+#[derive(Debug, PartialEq, Eq)]
+enum Limit {
+    /// Memory isn't controlled by cgroup v1.
+    Impossible,
+    Unset,
+    SetOrUnknown,
+}
+
+/// Sends `Command::KeepMemory` once there is a limit. For a limit that exists already, it does so before it returns.
+pub fn watch(pid: u32, commands: Sender<Command>) {
+    let needs_another_check = move || {
+        let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok();
+        let limit = groups.map_or(Limit::SetOrUnknown, |groups| limit_of(&groups, Path::new(HIERARCHY)));
+        if limit == Limit::SetOrUnknown {
+            let _has_exited = commands.send(Command::KeepMemory);
+        }
+        limit == Limit::Unset
+    };
+    if needs_another_check() {
+        thread::spawn(move || {
+            while needs_another_check() {
+                thread::sleep(CHECK_EVERY);
+            }
+        });
+    }
+}
+
+/// `groups` is the content of /proc/PID/cgroup.
+fn limit_of(groups: &str, hierarchy: &Path) -> Limit {
+    let memory_group = |line| {
+        let (controllers, group) = str::split_once(line, ':')?.1.split_once(":/")?;
+        controllers.split(',').any(|controller| controller == "memory").then_some(group)
+    };
+    let Some(group) = groups.lines().find_map(memory_group) else { return Limit::Impossible };
+    let statistics = fs::read_to_string(hierarchy.join(group).join("memory.stat")).unwrap_or_default();
+    // It is the lowest limit of the group and of all groups above it.
+    let bytes =
+        statistics.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit ")?.parse().ok());
+    if bytes.is_some_and(|bytes: u64| bytes >= NO_LIMIT_FROM) { Limit::Unset } else { Limit::SetOrUnknown }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_limit_that_cannot_be_read_counts_as_set() {
+        let hierarchy = tempfile::tempdir().unwrap();
+        for (group, bytes) in [("", 9_223_372_036_854_771_712_u64), ("box", 48 << 20)] {
+            let directory = hierarchy.path().join(group);
+            fs::create_dir_all(&directory).unwrap();
+            fs::write(directory.join("memory.stat"), format!("rss 0\nhierarchical_memory_limit {bytes}\n"))
+                .unwrap();
+        }
+        for (groups, expected) in [
+            ("0::/system.slice/memory\n", Limit::Impossible),
+            ("5:cpu,cpuacct:/box\n4:memory:/\n0::/box\n", Limit::Unset),
+            ("4:memory:/box\n", Limit::SetOrUnknown),
+            ("4:cpu,memory:/box\n", Limit::SetOrUnknown),
+            ("4:memory:/outside/of/the/container\n", Limit::SetOrUnknown),
+        ] {
+            assert_eq!(limit_of(groups, hierarchy.path()), expected, "{groups}");
+        }
+    }
+}
