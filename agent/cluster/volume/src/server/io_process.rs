@@ -3,7 +3,7 @@
 use super::{
     contacts::{self, Peers},
     job::Job,
-    memory_limit,
+    memory_limit::LimitWatch,
 };
 use crate::{
     IO_COMMAND,
@@ -71,6 +71,7 @@ pub struct IoProcess {
     sent_verification: u64,
     verifies_slowly: bool,
     child: Option<Child>,
+    _limit_watch: LimitWatch,
 }
 
 impl IoProcess {
@@ -101,7 +102,7 @@ impl IoProcess {
         let (input, output) = child.stdin.take().zip(child.stdout.take()).expect("both are pipes");
         let (commands, to_write) = mpsc::channel();
         thread::spawn(move || write_commands(&to_write, input));
-        memory_limit::watch(child.id(), commands.clone());
+        let limit_watch = LimitWatch::start(commands.clone());
         let (read, reports) = mpsc::channel();
         thread::spawn(move || {
             let mut reports =
@@ -141,6 +142,7 @@ impl IoProcess {
             sent_verification: 0,
             verifies_slowly: false,
             child: Some(child),
+            _limit_watch: limit_watch,
         })
     }
 

@@ -4,7 +4,14 @@
 //! would wait for itself. So it must keep all memory that it may need. cgroup v2 slows the writers down instead.
 
 use crate::control::Command;
-use std::{fs, path::Path, sync::mpsc::Sender, thread, time::Duration};
+use std::{
+    convert::Infallible,
+    fs,
+    path::Path,
+    sync::mpsc::{self, RecvTimeoutError, Sender},
+    thread,
+    time::Duration,
+};
 
 const HIERARCHY: &str = "/sys/fs/cgroup/memory";
 /// A limit may be set while the volume runs.
@@ -20,23 +27,37 @@ enum Limit {
     SetOrUnknown,
 }
 
-/// Sends `Command::KeepMemory` once there is a limit. For a limit that exists already, it does so before it returns.
-pub fn watch(pid: u32, commands: Sender<Command>) {
-    let needs_another_check = move || {
-        let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok();
-        let limit = groups.map_or(Limit::SetOrUnknown, |groups| limit_of(&groups, Path::new(HIERARCHY)));
-        if limit == Limit::SetOrUnknown {
-            let _has_exited = commands.send(Command::KeepMemory);
-        }
-        limit == Limit::Unset
-    };
-    if needs_another_check() {
-        thread::spawn(move || {
-            while needs_another_check() {
-                thread::sleep(CHECK_EVERY);
+/// Sends `Command::KeepMemory` once there is a limit, unless it is dropped before.
+pub struct LimitWatch {
+    _running: Sender<Infallible>,
+}
+
+impl LimitWatch {
+    /// For a limit that exists already, the command is sent before this returns.
+    pub fn start(commands: Sender<Command>) -> Self {
+        let needs_another_check = move || {
+            let limit = own_limit();
+            if limit == Limit::SetOrUnknown {
+                let _has_exited = commands.send(Command::KeepMemory);
             }
-        });
+            limit == Limit::Unset
+        };
+        let (running, dropped) = mpsc::channel();
+        if needs_another_check() {
+            thread::spawn(move || {
+                while dropped.recv_timeout(CHECK_EVERY) == Err(RecvTimeoutError::Timeout)
+                    && needs_another_check()
+                {}
+            });
+        }
+        Self { _running: running }
     }
+}
+
+/// The I/O process is in the groups of its server. Its id is that of the guard's namespace, which /proc doesn't show.
+fn own_limit() -> Limit {
+    let groups = fs::read_to_string("/proc/self/cgroup");
+    groups.map_or(Limit::SetOrUnknown, |groups| limit_of(&groups, Path::new(HIERARCHY)))
 }
 
 /// `groups` is the content of /proc/PID/cgroup.
