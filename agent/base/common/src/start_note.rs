@@ -1,31 +1,23 @@
 //! Tells commands on this host why its agent doesn't answer yet, and which process it is.
 //!
-//! An agent that waits has no port: other hosts must find it closed. The note is on an abstract Unix socket, which needs
-//! no directory, belongs to the same network namespace as the port, and ends with the process.
+//! An agent that waits has no port: other hosts must find it closed. The note is on an abstract Unix socket, which belongs
+//! to the same network namespace as the port.
 
-use rustix::{
-    net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType, sockopt},
-    process::{Pid, geteuid},
-};
+use crate::local_socket::answers::{self, Server};
+use rustix::process::Pid;
 use std::{
-    io::{Read as _, Write as _},
-    os::{
-        linux::net::SocketAddrExt as _,
-        unix::net::{SocketAddr, UnixListener, UnixStream},
-    },
+    collections::BTreeMap,
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 const ANSWERS_WITHIN: Duration = Duration::from_millis(500);
-const NOTE_BYTES: u64 = 8_192;
-/// The pause after a connection that can't be accepted.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 
-static STATE: Mutex<State> = Mutex::new(State { ports: Vec::new(), note: Note::Runs });
+static STATE: Mutex<State> = Mutex::new(State { servers: BTreeMap::new(), note: Note::Runs });
 
 struct State {
-    ports: Vec<u16>,
+    /// By their ports.
+    servers: BTreeMap<u16, Server>,
     note: Note,
 }
 
@@ -57,28 +49,14 @@ fn name(port: u16) -> String {
 /// Answers for the agent with this gRPC port until the process ends. Does nothing if another agent of this host has the
 /// same port, at another address.
 pub fn serve(port: u16) {
-    let mut known = state();
-    if known.ports.contains(&port) {
-        return;
-    }
-    let address = SocketAddr::from_abstract_name(name(port));
-    let Ok(listener) = address.and_then(|address| UnixListener::bind_addr(&address)) else { return };
-    let answer = move || {
-        for stream in listener.incoming() {
-            let Ok(mut stream) = stream else {
-                std::thread::sleep(ACCEPT_AGAIN);
-                continue;
-            };
-            let text = match &state().note {
-                Note::Runs => "R".to_owned(),
-                Note::Waits(why) => format!("W{why}"),
-                Note::Failed(why) => format!("F{why}"),
-            };
-            let _gone = stream.set_nonblocking(true).and_then(|()| stream.write_all(text.as_bytes()));
-        }
+    let answer = || match &state().note {
+        Note::Runs => "R".into(),
+        Note::Waits(why) => format!("W{why}").into(),
+        Note::Failed(why) => format!("F{why}").into(),
     };
-    if std::thread::Builder::new().name("start-note".into()).spawn(answer).is_ok() {
-        known.ports.push(port);
+    // That also fails for a port that is served already.
+    if let Ok(server) = Server::start(&name(port), answer) {
+        state().servers.insert(port, server);
     }
 }
 
@@ -93,15 +71,7 @@ pub fn set(note: Note) -> bool {
 /// Asks the agent of this host that has this gRPC port. `None`: there is none, or it is of an earlier release.
 #[must_use]
 pub fn ask(port: u16) -> Option<Answer> {
-    // Without blocking: the queue of a frozen agent may be full.
-    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-    let socket = net::socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None).ok()?;
-    net::connect(&socket, &SocketAddrUnix::new_abstract_name(name(port).as_bytes()).ok()?).ok()?;
-    let peer = sockopt::socket_peercred(&socket).ok();
-    let stream = UnixStream::from(socket);
-    stream.set_nonblocking(false).and_then(|()| stream.set_read_timeout(Some(ANSWERS_WITHIN))).ok()?;
-    let mut bytes = Vec::new();
-    stream.take(NOTE_BYTES).read_to_end(&mut bytes).ok()?;
+    let answers::Answer { bytes, own_process } = answers::ask(&name(port), ANSWERS_WITHIN)?;
     let (kind, text) = bytes.split_first()?;
     let text = String::from_utf8_lossy(text).into_owned();
     let note = match kind {
@@ -109,7 +79,7 @@ pub fn ask(port: u16) -> Option<Answer> {
         b'F' => Note::Failed(text),
         _ => Note::Runs,
     };
-    Some(Answer { note, own_process: peer.filter(|peer| peer.uid == geteuid()).map(|peer| peer.pid) })
+    Some(Answer { note, own_process })
 }
 
 #[cfg(test)]

@@ -3,32 +3,19 @@
 //! The process that copies answers on an abstract Unix socket, which disappears with the copy or with the process. So progress
 //! is never outdated, and is written neither to a disk nor to the ledger.
 
-use rustix::{
-    io::Errno,
-    net::{self, AddressFamily, Shutdown, SocketAddrUnix, SocketFlags, SocketType, sockopt},
-    process::geteuid,
-};
+use crate::local_socket::answers::{self, Server};
 use serde::{Deserialize, Serialize};
 use std::{
-    io::{self, Read as _, Write as _},
-    os::{
-        linux::net::SocketAddrExt as _,
-        unix::net::{SocketAddr, UnixListener, UnixStream},
-    },
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
 
 /// A rate that was measured for a shorter time mostly shows the speed of caches.
 const RATE_KNOWN_AFTER: Duration = Duration::from_secs(2);
 const ANSWERS_WITHIN: Duration = Duration::from_millis(200);
-const ANSWER_BYTES_MAX: u64 = 1_024;
-/// The pause after a connection that can't be accepted.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -95,8 +82,11 @@ impl Transfer {
         let done = Counter::default();
         done.set(skipped_bytes);
         let (counter, began) = (done.clone(), Instant::now());
-        let progress = move || estimate(skipped_bytes, counter.get(), total_bytes, began.elapsed());
-        Self { done, _server: Server::start(&kind.socket_name(workload), progress).ok() }
+        let answer = move || {
+            let progress = estimate(skipped_bytes, counter.get(), total_bytes, began.elapsed());
+            serde_json::to_vec(&progress).expect("it has only numbers")
+        };
+        Self { done, _server: Server::start(&kind.socket_name(workload), answer).ok() }
     }
 }
 
@@ -111,56 +101,11 @@ fn estimate(skipped_bytes: u64, done_bytes: u64, total_bytes: u64, elapsed: Dura
     Progress { done_bytes, total_bytes, remaining_ms }
 }
 
-struct Server {
-    listener: Arc<UnixListener>,
-    thread: Option<JoinHandle<()>>,
-}
-
-impl Server {
-    fn start(name: &str, progress: impl Fn() -> Progress + Send + 'static) -> io::Result<Self> {
-        let listener = Arc::new(UnixListener::bind_addr(&SocketAddr::from_abstract_name(name)?)?);
-        let own = listener.clone();
-        let answer = move || {
-            for stream in own.incoming() {
-                match stream {
-                    Ok(mut stream) => {
-                        let json = serde_json::to_vec(&progress()).expect("it has only numbers");
-                        let _gone = stream.set_nonblocking(true).and_then(|()| stream.write_all(&json));
-                    }
-                    // The socket was shut down.
-                    Err(error) if Errno::from_io_error(&error) == Some(Errno::INVAL) => return,
-                    Err(_) => thread::sleep(ACCEPT_AGAIN),
-                }
-            }
-        };
-        Ok(Self { listener, thread: Some(thread::Builder::new().name("progress".into()).spawn(answer)?) })
-    }
-}
-
-impl Drop for Server {
-    /// Waits for the thread, so that the next transfer finds the name free.
-    fn drop(&mut self) {
-        if let (Ok(()), Some(thread)) = (net::shutdown(&*self.listener, Shutdown::Both), self.thread.take()) {
-            let _has_panicked = thread.join();
-        }
-    }
-}
-
 /// `None` if this host has no such transfer, or its process doesn't answer.
 #[must_use]
 pub fn ask(workload: &str, kind: Kind) -> Option<Progress> {
-    // Without blocking: the queue of a paused process may be full.
-    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-    let socket = net::socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None).ok()?;
-    let address = SocketAddrUnix::new_abstract_name(kind.socket_name(workload).as_bytes()).ok()?;
-    net::connect(&socket, &address).ok()?;
-    // Any user may have bound the socket.
-    sockopt::socket_peercred(&socket).ok().filter(|peer| peer.uid == geteuid())?;
-    let stream = UnixStream::from(socket);
-    stream.set_nonblocking(false).and_then(|()| stream.set_read_timeout(Some(ANSWERS_WITHIN))).ok()?;
-    let mut json = Vec::new();
-    stream.take(ANSWER_BYTES_MAX).read_to_end(&mut json).ok()?;
-    serde_json::from_slice(&json).ok()
+    let answer = answers::ask(&kind.socket_name(workload), ANSWERS_WITHIN)?;
+    answer.own_process.and_then(|_| serde_json::from_slice(&answer.bytes).ok())
 }
 
 #[cfg(test)]

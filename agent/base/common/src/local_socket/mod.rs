@@ -1,5 +1,7 @@
 //! Where the agent of this host has its socket for local users.
 
+pub(crate) mod answers;
+
 use std::path::PathBuf;
 
 /// `port`: the agent's gRPC port, as a host may have several agents.
