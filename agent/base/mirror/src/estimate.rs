@@ -1,8 +1,11 @@
 //! Estimates how long the last pass of an adoption would take, from a trial that only reads.
 
 use crate::{
-    Context as _, Entry, Error, contents::PIECE_BYTES, if_exists, unchanged::keeps_change_times,
-    walk::stored_bytes, writers::written_inodes,
+    Context as _, Entry, Error,
+    contents::PIECE_BYTES,
+    if_exists,
+    unchanged::{Beginning, keeps_change_times},
+    walk::stored_bytes,
 };
 use rustix::fs::{Mode, OFlags};
 use std::{
@@ -11,7 +14,7 @@ use std::{
     io::{self, Read as _},
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
 /// A file that has changed within this time will probably change again during the adoption.
@@ -34,18 +37,14 @@ pub struct StopEstimate {
 
 /// Returns after about `limit` at the latest. A missing source has no entries.
 pub fn estimate_stop(sources: &[PathBuf], limit: Duration) -> Result<StopEstimate, Error> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let written_inodes = written_inodes().at("list", Path::new("/proc"))?;
-    let busy_since = now.saturating_sub(BUSY_WITHIN).as_secs().cast_signed();
-    Trial::new(written_inodes, busy_since, limit).run(sources)
+    let beginning = Beginning::settled_for(BUSY_WITHIN).at("list", Path::new("/proc"))?;
+    Trial::new(beginning, limit).run(sources)
 }
 
 struct Trial {
-    written_inodes: BTreeSet<u64>,
+    beginning: Beginning,
     /// The files with several names that are counted already.
     linked_inodes: BTreeSet<u64>,
-    /// In seconds since 1970.
-    busy_since: i64,
     deadline: Instant,
     found: StopEstimate,
     sampled_bytes: u64,
@@ -53,11 +52,10 @@ struct Trial {
 }
 
 impl Trial {
-    fn new(written_inodes: BTreeSet<u64>, busy_since: i64, limit: Duration) -> Self {
+    fn new(beginning: Beginning, limit: Duration) -> Self {
         Self {
-            written_inodes,
+            beginning,
             linked_inodes: BTreeSet::new(),
-            busy_since,
             deadline: Instant::now() + limit,
             found: StopEstimate::default(),
             sampled_bytes: 0,
@@ -100,16 +98,11 @@ impl Trial {
                 if let Some(child) = open()?.filter(|child| child.metadata.is_dir()) {
                     self.directory(&child)?;
                 }
-            } else if !has_change_times || self.may_change_unseen(&about) {
+            } else if !has_change_times || self.beginning.may_change_unseen(&about) {
                 self.compare(&about, open)?;
             }
         }
         Ok(())
-    }
-
-    /// Follows the rules of `unchanged`.
-    fn may_change_unseen(&self, file: &Metadata) -> bool {
-        file.ctime() >= self.busy_since || file.nlink() > 1 || self.written_inodes.contains(&file.ino())
     }
 
     /// Counts a file that the last pass would compare, and reads its beginning while the sample is too small.
@@ -164,11 +157,13 @@ mod tests {
         let tree = tree();
         let sources = [tree.path().to_owned(), tree.path().join("missing")];
         let open = tree.path().join("tables/open").metadata().unwrap().ino();
-        let found = Trial::new([open].into(), i64::MAX, ENOUGH).run(&sources).unwrap();
+        let found = Trial::new(Beginning { settled_before: i64::MAX, written_inodes: [open].into() }, ENOUGH)
+            .run(&sources)
+            .unwrap();
         let has_change_times = keeps_change_times(&File::open(tree.path()).unwrap());
         assert_eq!(found.compared_bytes, if has_change_times { 3_000 } else { 3_500 });
         assert_eq!((found.entries, found.is_lower_bound), (3, false));
-        let all_new = Trial::new(BTreeSet::new(), 0, ENOUGH).run(&sources).unwrap();
+        let all_new = estimate_stop(&sources, ENOUGH).unwrap();
         assert_eq!(all_new.compared_bytes, 3_500);
     }
 

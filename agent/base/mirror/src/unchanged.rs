@@ -15,6 +15,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     ffi::OsStr,
     fs::{File, Metadata},
+    io,
     os::unix::fs::MetadataExt as _,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -83,25 +84,30 @@ impl EqualFiles {
 /// What a pass finds out before it reads any file.
 pub struct Beginning {
     /// In seconds since 1970.
-    settled_before: i64,
-    written_inodes: BTreeSet<u64>,
+    pub settled_before: i64,
+    pub written_inodes: BTreeSet<u64>,
 }
 
 impl Beginning {
     pub fn examine() -> Option<Self> {
-        let settled = SystemTime::now().duration_since(UNIX_EPOCH).ok()?.checked_sub(TIME_RESOLUTION)?;
-        Some(Self {
-            settled_before: settled.as_secs().try_into().ok()?,
-            written_inodes: written_inodes().ok()?,
-        })
+        Self::settled_for(TIME_RESOLUTION).ok()
     }
 
-    /// Makes sure that each change from now on sets the file's change time. Returns whether that is possible. Files with
-    /// several names are left out, because each pass must link their copies.
+    /// A file counts as settled if it hasn't changed for this time.
+    pub fn settled_for(time: Duration) -> io::Result<Self> {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let settled_before = now.saturating_sub(time).as_secs().cast_signed();
+        Ok(Self { settled_before, written_inodes: written_inodes()? })
+    }
+
+    /// Files with several names count too, because each pass must link their copies.
+    pub fn may_change_unseen(&self, file: &Metadata) -> bool {
+        file.ctime() >= self.settled_before || file.nlink() > 1 || self.written_inodes.contains(&file.ino())
+    }
+
+    /// Makes sure that each change from now on sets the file's change time. Returns whether that is possible.
     pub fn watch(&self, file: &File, about: &Metadata) -> bool {
-        about.ctime() < self.settled_before
-            && about.nlink() == 1
-            && !self.written_inodes.contains(&about.ino())
+        !self.may_change_unseen(about)
             && keeps_change_times(file)
             && holdfast_common::kernel::write_back(file).is_ok()
     }
