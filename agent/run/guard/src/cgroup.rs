@@ -12,7 +12,7 @@ mod one_by_one;
 pub(crate) mod support;
 
 pub use engine_group::EngineGroup;
-pub use hierarchy::HierarchyError;
+pub use hierarchy::{HierarchyError, directory_v1, group_v1};
 pub use support::{Layout, Support};
 
 use cluster_core::ids::InstanceId;

@@ -4,16 +4,16 @@
 //! would wait for itself. So it must keep all memory that it may need. cgroup v2 slows the writers down instead.
 
 use crate::control::Command;
+use holdfast_guard::cgroup::{directory_v1, group_v1};
 use std::{
     convert::Infallible,
     fs,
-    path::Path,
     sync::mpsc::{self, RecvTimeoutError, Sender},
     thread,
     time::Duration,
 };
 
-const HIERARCHY: &str = "/sys/fs/cgroup/memory";
+const CONTROLLER: &str = "memory";
 /// A limit may be set while the volume runs.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The kernel shows a number near the largest one for a group without a limit.
@@ -56,18 +56,16 @@ impl LimitWatch {
 
 /// The I/O process is in the groups of its server. Its id is that of the guard's namespace, which /proc doesn't show.
 fn own_limit() -> Limit {
-    let groups = fs::read_to_string("/proc/self/cgroup");
-    groups.map_or(Limit::SetOrUnknown, |groups| limit_of(&groups, Path::new(HIERARCHY)))
+    let read = |name| fs::read_to_string(format!("/proc/self/{name}"));
+    let Ok(groups) = read("cgroup") else { return Limit::SetOrUnknown };
+    limit_of(&groups, || read("mountinfo").unwrap_or_default())
 }
 
-/// `groups` is the content of /proc/PID/cgroup.
-fn limit_of(groups: &str, hierarchy: &Path) -> Limit {
-    let memory_group = |line| {
-        let (controllers, group) = str::split_once(line, ':')?.1.split_once(":/")?;
-        controllers.split(',').any(|controller| controller == "memory").then_some(group)
-    };
-    let Some(group) = groups.lines().find_map(memory_group) else { return Limit::Impossible };
-    let statistics = fs::read_to_string(hierarchy.join(group).join("memory.stat")).unwrap_or_default();
+/// `groups` is the content of /proc/PID/cgroup, and `mounts` reads /proc/PID/mountinfo.
+fn limit_of(groups: &str, mounts: impl FnOnce() -> String) -> Limit {
+    let Some(group) = group_v1(groups, CONTROLLER) else { return Limit::Impossible };
+    let Some(directory) = directory_v1(&mounts(), group, CONTROLLER) else { return Limit::SetOrUnknown };
+    let statistics = fs::read_to_string(directory.join("memory.stat")).unwrap_or_default();
     // It is the lowest limit of the group and of all groups above it.
     let bytes =
         statistics.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit ")?.parse().ok());
@@ -87,14 +85,18 @@ mod tests {
             fs::write(directory.join("memory.stat"), format!("rss 0\nhierarchical_memory_limit {bytes}\n"))
                 .unwrap();
         }
-        for (groups, expected) in [
-            ("0::/system.slice/memory\n", Limit::Impossible),
-            ("5:cpu,cpuacct:/box\n4:memory:/\n0::/box\n", Limit::Unset),
-            ("4:memory:/box\n", Limit::SetOrUnknown),
-            ("4:cpu,memory:/box\n", Limit::SetOrUnknown),
-            ("4:memory:/outside/of/the/container\n", Limit::SetOrUnknown),
+        for (groups, mounted_group, expected) in [
+            ("0::/system.slice/memory\n", "/", Limit::Impossible),
+            ("5:cpu,cpuacct:/box\n4:memory:/\n0::/box\n", "/", Limit::Unset),
+            ("4:memory:/box\n", "/", Limit::SetOrUnknown),
+            ("4:cpu,memory:/box\n", "/", Limit::SetOrUnknown),
+            ("4:memory:/container\n", "/container", Limit::Unset),
+            ("4:memory:/outside\n", "/container", Limit::SetOrUnknown),
+            ("4:memory:/removed\n", "/", Limit::SetOrUnknown),
         ] {
-            assert_eq!(limit_of(groups, hierarchy.path()), expected, "{groups}");
+            let at = hierarchy.path().display();
+            let mounts = || format!("37 32 0:34 {mounted_group} {at} rw - cgroup cgroup rw,memory\n");
+            assert_eq!(limit_of(groups, mounts), expected, "{groups}");
         }
     }
 }

@@ -81,12 +81,16 @@ pub fn caller_cgroup_v1(controller: &str) -> Option<PathBuf> {
 }
 
 fn locate_v1(mountinfo: &str, cgroup: &str, controller: &str) -> Option<PathBuf> {
+    directory_v1(mountinfo, group_v1(cgroup, controller)?, controller)
+}
+
+/// The group in /proc/PID/cgroup for this controller. `None` if no hierarchy of version 1 has the controller.
+pub fn group_v1<'c>(cgroup: &'c str, controller: &str) -> Option<&'c str> {
     let names = |list: &str| list.split(',').any(|name| name == controller);
-    let path = cgroup.lines().find_map(|line| {
+    cgroup.lines().find_map(|line| {
         let (_, rest) = line.split_once(':')?;
         rest.split_once(':').filter(|(list, _)| names(list)).map(|(_, path)| path)
-    })?;
-    directory_v1(mountinfo, path, controller)
+    })
 }
 
 /// The directory of the group `path` in the hierarchy of version 1 that has this controller.
