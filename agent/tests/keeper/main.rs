@@ -19,7 +19,7 @@ use holdfast_common::clock;
 use holdfast_guard::{
     keeper::{
         datagram::{self, Kind, Message},
-        protocol::{AgentInfo, ToAgent, ToKeeper},
+        protocol::{AgentInfo, Issued, ToAgent, ToKeeper},
         secret::KeeperSecret,
     },
     page::{self, PageReader},
@@ -275,22 +275,47 @@ async fn a_keeper_that_hangs_is_killed_and_started_again() {
 }
 
 #[tokio::test]
-async fn a_keeper_with_another_secret_or_address_is_replaced() {
+async fn a_keeper_with_another_address_renews_until_its_successor_can() {
+    let mut node = Node::start().await;
+    node.grant_to_itself();
+    let before = node.asked_itself().await;
+    let first = node.process();
+    node.lose_agent().await;
+
+    let taken = UdpSocket::bind(free_port()).unwrap();
+    node.setup.listen = taken.local_addr().unwrap();
+    let (sender, _events) = mpsc::channel(16);
+    assert!(matches!(Keeper::start(node.setup.clone(), sender).await, Err(KeeperError::Udp { .. })));
+    drop(taken);
+
+    node.info.issued = Issued::Unknown;
+    node.next_agent().await;
+    assert_eq!(node.asked_itself().await.session, before.session);
+    assert_eq!(node.process(), first);
+
+    node.grant_to_itself();
+    node.wait_for_event(|event| match event {
+        KeeperEvent::Received(ToAgent::RenewalRequest { renewal, .. }) => {
+            (renewal.session != before.session).then_some(())
+        }
+        _ => None,
+    })
+    .await;
+    assert!(!is_alive(first));
+    Peer::of(&node).until_agent_is(AgentState::Stalled, &node).await;
+}
+
+#[tokio::test]
+async fn a_keeper_with_another_secret_is_replaced() {
     let mut node = Node::start().await;
     node.grant_to_itself();
     node.asked_itself().await;
     let first = node.process();
     node.lose_agent().await;
-    node.setup.listen = free_port();
-    node.next_agent().await;
-    let second = node.process();
-    assert!(!is_alive(first) && second != first);
-    node.asked_itself().await;
-    node.lose_agent().await;
     fs::remove_file(node.setup.dir.join("keeper.secret")).unwrap();
     node.setup.secret = KeeperSecret::load_or_make(&node.setup.dir).unwrap();
     node.next_agent().await;
-    assert!(!is_alive(second));
+    assert!(!is_alive(first));
     // It has the new secret.
     Peer::of(&node).until_agent_is(AgentState::Stalled, &node).await;
 }

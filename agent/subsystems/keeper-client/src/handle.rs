@@ -1,9 +1,9 @@
 //! Manages the keeper for the agent: adopts a running keeper, starts one if there is none, and restarts it if it dies.
 //!
-//! A keeper with another address or another secret is retired, and a new one replaces it within milliseconds. If it
-//! doesn't end, it is killed. A keeper of another version stays until this agent knows what the ledger issued to this
-//! node. Without that information, the next keeper couldn't renew the lease in time. The event loop decides what the
-//! agent sends to the keeper.
+//! A keeper with another secret is retired, and a new one replaces it within milliseconds. If it doesn't end, it is
+//! killed. A keeper with another address or of another version stays until this agent knows what the ledger issued to
+//! this node. Without that information, the next keeper couldn't renew the lease in time. The event loop decides what
+//! the agent sends to the keeper.
 
 use crate::replacement;
 use cluster_core::{
@@ -108,7 +108,8 @@ pub enum KeeperEvent {
 struct Link {
     socket: AsyncFd<OwnedFd>,
     process: ProcessId,
-    /// The keeper has its deadline pages on the disk, or listens to other versions of IP. It is replaced as soon as the agent knows what the ledger issued.
+    /// The keeper has its deadline pages on the disk, or has another address. It is replaced as soon as the agent knows
+    /// what the ledger issued.
     outdated: bool,
 }
 
@@ -152,8 +153,8 @@ pub struct Keeper {
 }
 
 impl Keeper {
-    /// Returns once a keeper listens on the port, even if it is of another version. From then on, a keeper that ends is
-    /// replaced.
+    /// Returns once a keeper runs, even if it has another address or is of another version. From then on, a keeper that
+    /// ends is replaced.
     pub async fn start(setup: Setup, events: mpsc::Sender<KeeperEvent>) -> Result<Self, KeeperError> {
         let core = Arc::new(Core {
             setup,
@@ -323,11 +324,7 @@ impl Setup {
     }
 
     fn is_ours(&self, hello: &Hello) -> bool {
-        // Earlier releases took "all addresses" for those of IPv4. Their keeper renews the lease until it is replaced.
-        let (theirs, ours) = (hello.address, self.listen);
-        let is_everywhere = theirs.ip().is_unspecified() && ours.ip().is_unspecified();
-        let has_port = theirs == ours || (is_everywhere && theirs.port() == ours.port());
-        hello.node == self.node && hello.key_id == self.secret.id() && has_port
+        hello.node == self.node && hello.key_id == self.secret.id()
     }
 }
 
@@ -338,6 +335,10 @@ fn adopt_or_start(setup: &Setup, other: Other) -> Result<Option<Found>, KeeperEr
     {
         match greet(&socket, GREETS_WITHIN) {
             Greeting::Hello(hello) if setup.is_ours(&hello) => {
+                if hello.address.port() != setup.listen.port() {
+                    // A port that is in use must fail the start, while this keeper still renews the lease.
+                    drop(bind(setup.listen)?);
+                }
                 tracing::info!(pid = process.pid, "adopted the running keeper");
                 let outdated = outdated || hello.address != setup.listen;
                 return Ok(Some(Found { socket, process, hello, outdated }));
