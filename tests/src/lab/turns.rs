@@ -15,7 +15,7 @@ const CAPACITY: usize = 12;
 pub enum Load {
     /// Up to three agents with simple workloads.
     Light,
-    /// More agents, or clients or backups that keep them busy.
+    /// More agents, or clients or backups that keep them busy. Five agents without optimisation take half a core.
     Medium,
     /// Database servers, volumes or container engines, which take a core at times.
     Heavy,
@@ -27,7 +27,7 @@ impl Load {
     const fn weight(self) -> usize {
         match self {
             Self::Light => 2,
-            Self::Medium => 3,
+            Self::Medium => 4,
             Self::Heavy => 5,
             Self::Whole => CAPACITY,
         }
@@ -133,11 +133,12 @@ mod tests {
         assert_eq!(next(&[Light], &[Whole, Light, Heavy, Heavy]), Some(2));
         assert_eq!(next(&[Heavy, Heavy], &[Heavy, Medium, Light]), Some(2));
         assert_eq!(next(&[Heavy, Heavy, Light], &[Light]), None);
+        assert_eq!(next(&[Medium, Medium, Medium], &[Medium]), None, "a fourth would fill both cores");
     }
 
     #[test]
     fn light_scenarios_dont_keep_a_heavy_one_waiting() {
-        assert_eq!(next(&[Medium, Medium, Medium], &[Light, Heavy]), None);
+        assert_eq!(next(&[Medium, Medium, Light], &[Light, Heavy]), None);
     }
 
     #[test]
