@@ -246,6 +246,17 @@ fn each_pass_counts_all_bytes_of_the_source() {
     }
 }
 
+#[test]
+fn a_source_that_is_a_single_file_counts_for_the_total() {
+    let trees = Trees::new();
+    trees.write("a", [1; 3_000]);
+    trees.write("b/c", [1; 500]);
+    let mut mirror = Mirror::default();
+    let sources = ["a", "b"].map(|name| trees.source.join(name));
+    let _transfer = mirror.show_progress("mirror-file-test", Pass::Early, &sources);
+    assert_eq!(mirror.total_bytes, 3_500);
+}
+
 /// A pass relies only on the change times of older files, and compares them in whole seconds.
 fn let_files_settle() {
     std::thread::sleep(TIME_RESOLUTION + Duration::from_millis(1_100));

@@ -83,10 +83,13 @@ impl Entry {
     }
 }
 
-/// A missing directory is empty.
+/// A missing directory is empty. A single file is its own content.
 pub fn summarize(path: &Path) -> Result<DirectorySummary, Error> {
     let mut summary = DirectorySummary::default();
     let Some(top) = Entry::open(path)? else { return Ok(summary) };
+    if top.metadata.is_file() {
+        add_to_summary(&mut summary, &top.metadata);
+    }
     top.visit::<Error>(&mut |Entry { metadata, .. }| {
         add_to_summary(&mut summary, metadata);
         Ok(())
