@@ -282,11 +282,12 @@ async fn a_keeper_with_another_address_renews_until_its_successor_can() {
     let first = node.process();
     node.lose_agent().await;
 
-    let taken = UdpSocket::bind(free_port()).unwrap();
-    node.setup.listen = taken.local_addr().unwrap();
-    let (sender, _events) = mpsc::channel(16);
-    assert!(matches!(Keeper::start(node.setup.clone(), sender).await, Err(KeeperError::Udp { .. })));
-    drop(taken);
+    for address in [([127, 0, 0, 2], node.setup.listen.port()).into(), free_port()] {
+        let _taken = UdpSocket::bind(address).unwrap();
+        node.setup.listen = address;
+        let (sender, _events) = mpsc::channel(16);
+        assert!(matches!(Keeper::start(node.setup.clone(), sender).await, Err(KeeperError::Udp { .. })));
+    }
 
     node.info.issued = Issued::Unknown;
     node.next_agent().await;

@@ -335,7 +335,7 @@ fn adopt_or_start(setup: &Setup, other: Other) -> Result<Option<Found>, KeeperEr
     {
         match greet(&socket, GREETS_WITHIN) {
             Greeting::Hello(hello) if setup.is_ours(&hello) => {
-                if hello.address.port() != setup.listen.port() {
+                if !overlap(hello.address, setup.listen) {
                     // A port that is in use must fail the start, while this keeper still renews the lease.
                     drop(bind(setup.listen)?);
                 }
@@ -351,6 +351,12 @@ fn adopt_or_start(setup: &Setup, other: Other) -> Result<Option<Found>, KeeperEr
         }
     }
     start(setup).map(Some)
+}
+
+/// Whether a socket at one address may keep another one from being bound.
+fn overlap(first: SocketAddr, second: SocketAddr) -> bool {
+    let is_everywhere = first.ip().is_unspecified() || second.ip().is_unspecified();
+    first.port() == second.port() && (is_everywhere || first.ip() == second.ip())
 }
 
 /// The process at the other end of the socket, as the kernel reports it, and whether it has its pages on the disk.
