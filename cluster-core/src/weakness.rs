@@ -22,6 +22,7 @@ pub enum Weakness {
     ChosenPids,
     Pressure,
     IoFlusher,
+    SqliteCommits,
 }
 
 impl Weakness {
@@ -39,6 +40,7 @@ impl Weakness {
             Self::ChosenPids => "chosen_pids",
             Self::Pressure => "pressure",
             Self::IoFlusher => "io_flusher",
+            Self::SqliteCommits => "sqlite_commits",
         }
     }
 

@@ -25,7 +25,7 @@ fn run(context: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
             Ok(Err(why)) => Finding::warning(
                 NAME,
                 format!("This host can't keep a copy: {why}."),
-                "See the requirements in guide/data.md.",
+                "See the requirements in reference/data.md.",
             ),
             Err(why) => Finding::warning(NAME, format!("The devices can't be checked: {why}."), PROBE.hangs),
         }];

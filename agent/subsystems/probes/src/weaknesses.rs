@@ -71,5 +71,8 @@ const fn advice(weakness: Weakness) -> &'static str {
         }
         Weakness::Pressure => "If the kernel has the feature, boot with psi=1.",
         Weakness::IoFlusher => "If this host has volumes, limit the memory of its workloads.",
+        Weakness::SqliteCommits => {
+            "If a volume has an SQLite database, set data.sync = \"always\", or use SQLite's WAL mode with synchronous = FULL."
+        }
     }
 }

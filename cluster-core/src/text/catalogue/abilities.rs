@@ -31,4 +31,6 @@ templates! {
         could outlive its lease; run the agent as root with CAP_SYS_ADMIN, or allow user namespaces"
     6115 TOO_FEW_CPUS "the host has fewer CPUs than the workload asks for"
     6116 TOO_LITTLE_MEMORY "the host has less memory than the workload asks for"
+    6117 NO_NAMES_OF_NEW_FILES "fanotify can't report the names of new files (Linux 5.9), so a failover of a \
+        volume may undo the last commit of SQLite with a rollback journal"
 }

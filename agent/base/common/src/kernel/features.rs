@@ -1,7 +1,11 @@
 //! Finds out which kernel features are missing whose fallback is weaker.
 
-use super::ProcessHandle;
-use std::{fs, io};
+use super::{ProcessHandle, checked};
+use std::{
+    fs::{self, File},
+    io,
+    os::fd::FromRawFd as _,
+};
 
 const PR_GET_IO_FLUSHER: libc::c_int = 58;
 
@@ -20,6 +24,9 @@ pub struct Features {
     /// `PR_SET_IO_FLUSHER` (Linux 5.6). Without it, a volume may stall while its host is out of memory. Using it also
     /// takes `CAP_SYS_RESOURCE`, which isn't checked here.
     pub io_flusher: bool,
+    /// fanotify with the names of new files (Linux 5.9). Without it, a volume doesn't notice the journals of SQLite, and a
+    /// failover may undo the last commit. Using it also takes `CAP_SYS_ADMIN`, which isn't checked here.
+    pub names_of_new_files: bool,
 }
 
 impl Features {
@@ -33,6 +40,7 @@ impl Features {
             // If it is turned off, the file may exist and refuse to be read.
             pressure: fs::read("/proc/pressure/memory").is_ok(),
             io_flusher: knows_io_flusher(),
+            names_of_new_files: reports_names_of_new_files(),
         }
     }
 }
@@ -67,6 +75,18 @@ fn knows_io_flusher() -> bool {
     result >= 0 || io::Error::last_os_error().raw_os_error() != Some(libc::EINVAL)
 }
 
+/// Opens a group of fanotify whose events have the directory and the name of a file.
+pub fn open_fanotify_with_names() -> io::Result<File> {
+    let flags = libc::FAN_CLASS_NOTIF | libc::FAN_CLOEXEC | libc::FAN_REPORT_DFID_NAME;
+    // SAFETY: the call takes only numbers, and returns a descriptor that nothing else owns.
+    Ok(unsafe { File::from_raw_fd(checked(libc::fanotify_init(flags, 0))?) })
+}
+
+fn reports_names_of_new_files() -> bool {
+    let errno = open_fanotify_with_names().err().and_then(|error| error.raw_os_error());
+    !matches!(errno, Some(libc::EINVAL | libc::ENOSYS))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -85,5 +105,9 @@ mod tests {
         assert_eq!(found, Features { chosen_pids: false, ..here });
         let found = Refusal::of(libc::SYS_prctl, libc::EINVAL).run(Features::probe);
         assert_eq!(found, Features { io_flusher: false, ..here });
+        for errno in [libc::EINVAL, libc::ENOSYS] {
+            let found = Refusal::of(libc::SYS_fanotify_init, errno).run(Features::probe);
+            assert_eq!(found, Features { names_of_new_files: false, ..here });
+        }
     }
 }

@@ -6,7 +6,7 @@
 //! attribute is set while SQLite syncs its first journal, and moves with the volume. A mount with `dirsync` would do the
 //! same, but would slow down the creation of every file.
 
-use holdfast_common::kernel::checked;
+use holdfast_common::kernel::{checked, open_fanotify_with_names};
 use rustix::{
     event::{PollFd, PollFlags, poll},
     fs::{IFlags, ioctl_getflags, ioctl_setflags},
@@ -40,9 +40,7 @@ pub struct JournalWatch<'r> {
 impl<'r> JournalWatch<'r> {
     /// Fails before Linux 5.9.
     pub fn begin(root: &'r File) -> io::Result<Self> {
-        let flags = libc::FAN_CLASS_NOTIF | libc::FAN_CLOEXEC | libc::FAN_REPORT_DFID_NAME;
-        // SAFETY: the call takes only numbers, and returns a descriptor that nothing else owns.
-        let events = unsafe { File::from_raw_fd(checked(libc::fanotify_init(flags, 0))?) };
+        let events = open_fanotify_with_names()?;
         let whole = libc::FAN_MARK_ADD | libc::FAN_MARK_FILESYSTEM;
         // SAFETY: both descriptors are open, and the string is static.
         checked(unsafe {

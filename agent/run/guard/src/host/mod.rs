@@ -71,6 +71,7 @@ impl Host {
             (!self.kernel.chosen_pids, Weakness::ChosenPids, abilities::NO_CHOSEN_PIDS),
             (!self.kernel.pressure, Weakness::Pressure, abilities::NO_PRESSURE),
             (!self.kernel.io_flusher, Weakness::IoFlusher, abilities::NO_IO_FLUSHER),
+            (!self.kernel.names_of_new_files, Weakness::SqliteCommits, abilities::NO_NAMES_OF_NEW_FILES),
         ];
         let mut found = BTreeMap::new();
         for (_, weakness, cause) in conditions.into_iter().filter(|(applies, ..)| *applies) {
@@ -99,7 +100,13 @@ mod tests {
         creates_cgroups: true,
         pid_namespace: Trial::Works,
         memory_lock: Trial::Works,
-        kernel: Features { pidfd: true, chosen_pids: true, pressure: true, io_flusher: true },
+        kernel: Features {
+            pidfd: true,
+            chosen_pids: true,
+            pressure: true,
+            io_flusher: true,
+            names_of_new_files: true,
+        },
     };
 
     fn codes(host: Host) -> String {
@@ -114,9 +121,18 @@ mod tests {
         assert_eq!(codes(older(Layout::Unified, true)), "cgroup_kill");
         assert_eq!(codes(older(Layout::Unified, false)), "cgroup_kill pause");
         assert_eq!(codes(older(Layout::Hybrid, true)), "cgroup_kill container_pause");
-        let kernel = Features { pidfd: false, chosen_pids: false, pressure: false, io_flusher: false };
+        let kernel = Features {
+            pidfd: false,
+            chosen_pids: false,
+            pressure: false,
+            io_flusher: false,
+            names_of_new_files: false,
+        };
         let oldest = Host { kernel, creates_cgroups: false, ..older(Layout::Legacy, false) };
-        assert_eq!(codes(oldest), "cgroups cgroup_kill pause pidfd chosen_pids pressure io_flusher");
+        assert_eq!(
+            codes(oldest),
+            "cgroups cgroup_kill pause pidfd chosen_pids pressure io_flusher sqlite_commits"
+        );
         assert!(oldest.weaknesses()[&Weakness::Cgroups].has(abilities::CGROUP_V1));
     }
 
