@@ -17,7 +17,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "agent/run",
         &["guard", "compose", "docker", "systemd", "database", "backup", "fencing", "files", "cloud"],
     ),
-    ("agent/cluster", &["base2histogram", "consensus", "ledger-file", "transport", "volume", "peer", "node"]),
+    ("agent/cluster", &["consensus", "ledger-file", "transport", "volume", "peer", "node"]),
     (
         "agent/subsystems",
         &[

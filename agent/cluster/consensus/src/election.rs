@@ -6,7 +6,7 @@
 //! no harm. Voters that receive the leader's messages refuse the pre-vote, and so does this voter once it receives them
 //! again (`receive`).
 
-use super::{settings::Timings, state_machine::StateMachine, timers::LeaderContact, types::Types};
+use super::{leader_contact::LeaderContact, settings::Timings, state_machine::StateMachine, types::Types};
 use cluster_core::ids::NodeId;
 use openraft::{Raft, async_runtime::watch::WatchReceiver, raft::TransferLeaderRequest};
 

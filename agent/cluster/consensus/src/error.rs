@@ -1,7 +1,7 @@
 //! The errors of consensus. They say what failed and what the caller can do. openraft's own errors don't leave this
 //! module.
 
-use super::codec::CodecError;
+use super::format::CodecError;
 use cluster_core::ids::NodeId;
 use holdfast_common::StorageError;
 use std::time::Duration;

@@ -5,10 +5,12 @@
 //! files.
 
 pub mod alarm;
-mod codec;
 mod compaction;
 mod election;
 mod error;
+mod format;
+mod heartbeats;
+mod leader_contact;
 mod log_reporter;
 mod log_store;
 mod network;
@@ -20,7 +22,6 @@ mod state_machine;
 mod status;
 pub mod storage;
 mod store;
-mod timers;
 mod types;
 mod voters;
 
@@ -35,8 +36,8 @@ mod test_cluster;
 #[cfg(test)]
 mod voters_tests;
 
-pub use codec::CodecError;
 pub use error::{ConsensusError, ProposeError, TransportError};
+pub use format::CodecError;
 pub use raft_core::LogOpenedHook;
 pub use receive::check_payload;
 pub use settings::{COMMAND_BYTES, MESSAGE_BYTES, PROPOSALS_IN_FLIGHT, Settings, Store, Timings};
@@ -183,6 +184,9 @@ impl Consensus {
         self.inner.core.running().await?.raft.initialize(members).await.map_err(|error| match error {
             RaftError::APIError(InitializeError::NotAllowed(_)) => ConsensusError::AlreadyFounded,
             RaftError::APIError(InitializeError::NotInMembers(_)) => ConsensusError::NotAmongVoters,
+            RaftError::APIError(InitializeError::InvalidMembership(invalid)) => {
+                ConsensusError::Voters(invalid.to_string())
+            }
             RaftError::Fatal(fatal) => stopped(&fatal),
         })
     }

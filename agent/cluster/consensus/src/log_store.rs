@@ -4,7 +4,7 @@
 //! The file is `storage::log`. Without a file, this is the memory store.
 
 use super::{
-    codec::{decode, encode},
+    format::{decode, encode},
     log_reporter::LogReporter,
     settings::APPEND_BYTES,
     types::{Entry, RaftLogId, Types, Vote},
@@ -57,7 +57,7 @@ impl LogStore {
         path: &Path,
         log_reporter: LogReporter,
     ) -> Result<Self, StorageError> {
-        let damaged = |error: super::codec::CodecError| StorageError::damaged(path, error.to_string());
+        let damaged = |error: super::format::CodecError| StorageError::damaged(path, error.to_string());
         let mut mirror = Mirror {
             vote: recovered.vote.map(|b| decode("vote", &b)).transpose().map_err(damaged)?,
             committed: recovered

@@ -3,9 +3,11 @@
 
 use super::{
     RaftRpc, Transport,
-    codec::{decode, encode_brief},
     error::TransportError,
-    receive::{Chunk, ChunkReply},
+    format::{
+        Encodable, decode, encode_brief,
+        messages::{AppendReply, Campaign, Chunk, ChunkReply},
+    },
     settings::{APPEND_TIMEOUT, CHUNK_BYTES, CHUNK_TIMEOUT},
     types::{Snapshot, SnapshotBytes, Types, Vote},
 };
@@ -16,11 +18,10 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
     network::RPCOption,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-        TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+        VoteRequest, VoteResponse,
     },
 };
-use serde::{Serialize, de::DeserializeOwned};
 use std::{future::Future, pin::pin, sync::Arc, time::Duration};
 
 #[derive(Clone)]
@@ -34,6 +35,7 @@ pub(crate) struct Peer {
     me: u64,
     target: u64,
     address: String,
+    is_for_heartbeats: bool,
     transport: Arc<dyn Transport>,
 }
 
@@ -41,15 +43,20 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> Peer {
-        Peer { me: self.me, target, address: node.addr.clone(), transport: self.transport.clone() }
+        let (address, transport) = (node.addr.clone(), self.transport.clone());
+        Peer { me: self.me, target, address, is_for_heartbeats: false, transport }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, node: &BasicNode) -> Peer {
+        Peer { is_for_heartbeats: true, ..self.new_client(target, node).await }
     }
 }
 
 impl Peer {
-    async fn call<Q: Serialize, A: DeserializeOwned>(
+    async fn call<A: Encodable>(
         &self,
         kind: RaftRpc,
-        request: &Q,
+        request: &impl Encodable,
         timeout: Duration,
     ) -> Result<A, RPCError<Types>> {
         let call = self.transport.call(
@@ -102,7 +109,7 @@ impl Peer {
             };
             let reply: ChunkReply = self.call(RaftRpc::Snapshot, &chunk, CHUNK_TIMEOUT).await?;
             match reply {
-                ChunkReply::Installed(response) => return Ok(response),
+                ChunkReply::Installed { vote } => return Ok(SnapshotResponse::new(vote)),
                 ChunkReply::Continue { offset: next } if next > offset as u64 && next < total => {
                     offset = usize::try_from(next).expect("it is below the length of a slice");
                 }
@@ -119,13 +126,19 @@ impl Peer {
 impl RaftNetworkV2<Types> for Peer {
     type SnapshotData = SnapshotBytes;
 
-    /// openraft itself ends a heartbeat after its interval. An append of entries may take as long as a slow disk needs.
+    /// An append of entries may take as long as a slow disk needs. A heartbeat is given up after its interval, because
+    /// openraft sends no other one meanwhile, and the peer's lease would expire.
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
-        _: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        self.call(RaftRpc::Append, &request, APPEND_TIMEOUT).await
+        option: RPCOption,
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        let timeout = if self.is_for_heartbeats { option.hard_ttl() } else { APPEND_TIMEOUT };
+        let reply: AppendReply = self.call(RaftRpc::Append, &request, timeout).await?;
+        reply.result_of(&request).ok_or_else(|| {
+            let error = format!("{} reported a conflict before the first entry", NodeId(self.target));
+            RPCError::Network(NetworkError::from_string(error))
+        })
     }
 
     async fn vote(
@@ -133,7 +146,7 @@ impl RaftNetworkV2<Types> for Peer {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.call(RaftRpc::Vote, &request, option.hard_ttl()).await
+        self.call(RaftRpc::Vote, &Campaign::of(request), option.hard_ttl()).await
     }
 
     /// openraft's default grants the pre-vote without asking the peer.
@@ -142,7 +155,7 @@ impl RaftNetworkV2<Types> for Peer {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.call(RaftRpc::PreVote, &request, option.hard_ttl()).await
+        self.call(RaftRpc::PreVote, &Campaign::of(request), option.hard_ttl()).await
     }
 
     async fn full_snapshot(

@@ -1,6 +1,6 @@
 //! Starts openraft and opens this node's log when the node first takes part in consensus. A node with a log starts at
 //! once. Any other node starts when it has pledged to found a cluster, or when a voter first contacts it. Most agents
-//! never vote. They have no log, and save openraft's timers and about 25 MB of memory.
+//! never vote. They have no log, and save openraft's timers and memory.
 //!
 //! `Consensus` is the interface to it.
 
@@ -8,6 +8,8 @@ use super::{
     LogObserver, Machine,
     compaction::compact_by_size,
     error::ConsensusError,
+    heartbeats,
+    leader_contact::LeaderContact,
     log_store::LogStore,
     network::Network,
     receive::{Receiver, stopped},
@@ -15,7 +17,6 @@ use super::{
     state_machine::StateMachine,
     status::{self, Role, Status},
     store::open_store,
-    timers::{self, LeaderContact},
     types::Types,
 };
 use crate::{alarm::Alarm, storage::log::LogFile};
@@ -139,7 +140,7 @@ impl Core {
         self.tasks.spawn(compact_by_size(raft.clone(), log.clone()));
         let leader_contact = Arc::new(LeaderContact::default());
         let receiver = Receiver::new(raft.clone(), leader_contact.clone(), timings.election_max);
-        self.tasks.spawn(timers::keep(raft.clone(), leader_contact.clone(), timings, alarm));
+        self.tasks.spawn(heartbeats::send_while_leading(raft.clone(), timings.heartbeat, alarm));
         Ok(Running { raft, receiver, leader_contact, log, started_at: Instant::now(), file })
     }
 

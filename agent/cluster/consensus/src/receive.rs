@@ -2,44 +2,24 @@
 
 use super::{
     RaftRpc,
-    codec::{CodecError, decode, encode_brief},
     error::ConsensusError,
+    format::{
+        CodecError, decode, encode_brief,
+        messages::{AppendReply, Campaign, Chunk, ChunkReply},
+    },
+    leader_contact::LeaderContact,
     state_machine::StateMachine,
-    timers::LeaderContact,
-    types::{Command, SnapshotMeta, Types, Vote},
+    types::{SnapshotMeta, Types, Vote},
 };
 use openraft::{
     Raft,
     async_runtime::watch::WatchReceiver,
-    errors::RaftError,
-    raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, VoteRequest,
-        VoteResponse,
-    },
+    raft::{AppendEntriesRequest, TransferLeaderRequest, VoteResponse},
 };
-use serde::{Deserialize, Serialize};
 use std::{
     sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
-
-/// A chunk of a snapshot, with everything that identifies the snapshot.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Chunk {
-    pub(crate) vote: Vote,
-    pub(crate) meta: SnapshotMeta,
-    pub(crate) offset: u64,
-    pub(crate) total: u64,
-    /// crc32c of the whole snapshot.
-    pub(crate) sum: u32,
-    pub(crate) data: Command,
-}
-
-#[derive(Serialize, Deserialize)]
-pub(crate) enum ChunkReply {
-    Continue { offset: u64 },
-    Installed(SnapshotResponse<Types>),
-}
 
 #[derive(Default)]
 struct Unfinished {
@@ -72,17 +52,24 @@ impl Receiver {
             RaftRpc::Append => {
                 // The leader's lease on this voter begins when the message arrives. The answer waits for the disk.
                 let arrived = Instant::now();
-                let reply = raft.append_entries(decode("append request", payload)?).await;
-                if !matches!(reply, Err(_) | Ok(AppendEntriesResponse::HigherVote(_))) {
+                let result = raft.append_entries(decode("append request", payload)?).await;
+                let reply = AppendReply::of(&result.map_err(|error| stopped(&error))?);
+                if !matches!(reply, AppendReply::HigherVote(_)) {
                     self.leader_contact.at(arrived);
                 }
-                answer(reply)
+                Ok(encode_brief(&reply))
             }
-            RaftRpc::Vote => answer(raft.vote(decode("vote request", payload)?).await),
-            RaftRpc::PreVote => match self.refuse_pre_vote() {
-                Some(refusal) => Ok(encode_brief(&refusal)),
-                None => answer(raft.pre_vote(decode("pre-vote request", payload)?).await),
-            },
+            RaftRpc::Vote => {
+                let request = decode::<Campaign>("vote request", payload)?.request_to(self.vote());
+                Ok(encode_brief(&raft.vote(request).await.map_err(|error| stopped(&error))?))
+            }
+            RaftRpc::PreVote => {
+                if let Some(refusal) = self.refuse_pre_vote() {
+                    return Ok(encode_brief(&refusal));
+                }
+                let request = decode::<Campaign>("pre-vote request", payload)?.request_to(self.vote());
+                Ok(encode_brief(&raft.pre_vote(request).await.map_err(|error| stopped(&error))?))
+            }
             RaftRpc::TransferLeader => {
                 let request = decode("leader transfer", payload)?;
                 Ok(encode_brief(&raft.handle_transfer_leader(request).await.map_err(|e| stopped(&e))?))
@@ -91,10 +78,14 @@ impl Receiver {
         }
     }
 
+    fn vote(&self) -> Vote {
+        self.raft.metrics().borrow_watched().vote
+    }
+
     /// The refusal of a pre-vote, while this voter receives its leader's messages. openraft doesn't refuse it after
     /// `election` has ended the leader's lease: for openraft, the lease stays ended as long as that leader leads.
     fn refuse_pre_vote(&self) -> Option<VoteResponse<Types>> {
-        let vote = self.raft.metrics().borrow_watched().vote;
+        let vote = self.vote();
         let has_leader = vote.is_committed() && self.leader_contact.ago().is_some_and(|ago| ago < self.lease);
         has_leader.then_some(VoteResponse { vote, vote_granted: false, last_log_id: None })
     }
@@ -108,7 +99,7 @@ impl Receiver {
         debug_assert_eq!(data.len() as u64, total, "a snapshot is whole when it has all its bytes");
         let snapshot = openraft::Snapshot { meta, snapshot: Arc::new(data) };
         let response = self.raft.install_full_snapshot(vote, snapshot).await.map_err(|e| stopped(&e))?;
-        Ok(encode_brief(&ChunkReply::Installed(response)))
+        Ok(encode_brief(&ChunkReply::Installed { vote: response.vote }))
     }
 
     /// Adds a chunk. Returns the whole snapshot once it is complete. A chunk at offset 0 begins a new snapshot, because
@@ -152,16 +143,12 @@ impl Receiver {
 pub fn check_payload(kind: RaftRpc, payload: &[u8]) -> Result<(), CodecError> {
     match kind {
         RaftRpc::Append => decode::<AppendEntriesRequest<Types>>("append request", payload).map(drop),
-        RaftRpc::Vote | RaftRpc::PreVote => decode::<VoteRequest<Types>>("vote request", payload).map(drop),
+        RaftRpc::Vote | RaftRpc::PreVote => decode::<Campaign>("vote request", payload).map(drop),
         RaftRpc::Snapshot => decode::<Chunk>("snapshot chunk", payload).map(drop),
         RaftRpc::TransferLeader => {
             decode::<TransferLeaderRequest<Types>>("leader transfer", payload).map(drop)
         }
     }
-}
-
-fn answer<T: Serialize>(result: Result<T, RaftError<Types>>) -> Result<Vec<u8>, ConsensusError> {
-    result.map(|reply| encode_brief(&reply)).map_err(|error| stopped(&error))
 }
 
 pub(crate) fn stopped(error: &impl std::error::Error) -> ConsensusError {

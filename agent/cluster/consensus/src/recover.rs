@@ -6,8 +6,8 @@
 
 use super::{
     LogObserver, Machine,
-    codec::encode,
     error::ConsensusError,
+    format::encode,
     settings::Store,
     state_machine::StateMachine,
     store::{LOG_FILE, SNAPSHOT_FILE, open_store},

@@ -26,8 +26,6 @@ pub(crate) const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
 
 const APPEND_ENTRIES: u64 = 512;
 const APPENDS_QUEUED: u64 = 2_048;
-/// A follower that lags by more entries gets the snapshot instead of the log.
-const LAG_ENTRIES: u64 = 20_000;
 /// Entries are purged in batches of this size, so that the disk commit of a purge stays short.
 const PURGED_AT_ONCE: u64 = 256;
 /// Waits between attempts to reach a voter that has no connection.
@@ -91,15 +89,14 @@ impl Settings {
         let Timings { heartbeat, election_min, election_max } = self.timings;
         let config = openraft::Config {
             cluster_name: "holdfast".to_owned(),
-            // Only the time-out of a heartbeat. `timers` triggers heartbeats at this interval.
+            // `heartbeats` triggers them at this interval, so openraft uses it only as their time-out.
+            enable_tick: false,
             heartbeat_interval: ms(heartbeat),
             election_timeout_min: ms(election_min),
             election_timeout_max: ms(election_max),
             enable_pre_vote: Some(true),
-            // A commit doesn't need the leader's own sync if other voters make the majority. So after a crash, the
-            // leader's log may lack entries that it has acknowledged. If it went on in its old term, it would give
-            // their log ids to other entries. So it restarts as a follower. The next leader has all acknowledged
-            // entries.
+            // A former leader starts as a follower. A campaign at its start would compete with that of the voters, which
+            // have noticed its end (`election`).
             enable_leader_restore: Some(false),
             // A leader without a quorum sends no heartbeats for lease + election_max, so that they can't keep a
             // connected majority from electing another leader.
@@ -108,12 +105,11 @@ impl Settings {
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_every),
             max_in_snapshot_log_to_keep: self.keep_entries,
             purge_batch_size: PURGED_AT_ONCE,
-            replication_lag_threshold: LAG_ENTRIES,
             max_payload_entries: APPEND_ENTRIES,
             max_append_entries: Some(APPEND_ENTRIES),
             api_channel_size: Some(APPENDS_QUEUED),
             notification_channel_size: Some(APPENDS_QUEUED),
-            backoff: RECONNECT.to_owned(),
+            backoff: Some(RECONNECT.to_owned()),
             ..openraft::Config::default()
         };
         config.validate().map_err(|error| ConsensusError::Settings(error.to_string()))

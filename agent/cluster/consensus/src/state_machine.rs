@@ -4,8 +4,8 @@
 
 use super::{
     Machine,
-    codec::{decode, encode},
     error::ConsensusError,
+    format::{decode, encode},
     log_reporter::LogReporter,
     types::{RaftLogId, Snapshot, SnapshotBytes, SnapshotMeta, StoredMembership, Types, log_id},
 };

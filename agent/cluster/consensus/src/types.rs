@@ -23,6 +23,7 @@ pub(crate) type CommittedLeader = <<Types as RaftTypeConfig>::LeaderId as RaftLe
 pub(crate) type RaftLogId = openraft::LogId<CommittedLeader>;
 pub(crate) type Vote = openraft::type_config::alias::VoteOf<Types>;
 pub(crate) type Entry = openraft::type_config::alias::EntryOf<Types>;
+pub(crate) type Membership = openraft::Membership<u64, BasicNode>;
 pub(crate) type StoredMembership = openraft::type_config::alias::StoredMembershipOf<Types>;
 pub(crate) type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<Types>;
 /// A whole snapshot in memory, shared and never copied.
@@ -74,6 +75,6 @@ pub(crate) fn log_id(id: &RaftLogId) -> LogId {
 }
 
 /// The voters of a configuration: one group, or two while it is joint.
-pub(crate) fn voters(membership: &openraft::Membership<u64, BasicNode>) -> Groups {
+pub(crate) fn voters(membership: &Membership) -> Groups {
     membership.get_joint_config().iter().map(|group| group.iter().copied().map(NodeId).collect()).collect()
 }
