@@ -40,8 +40,7 @@ fn findings(context: &ProbeContext, ledger: &Ledger) -> Vec<Finding> {
         ));
     }
     if context.peers.tls().is_none() {
-        let found =
-            "Without TLS, anyone who reaches an agent can read the secrets. Only backups are protected.";
+        let found = "Without TLS, anyone who reaches an agent can read the secrets.";
         findings.push(Finding::warning(
             NAME,
             found,

@@ -26,6 +26,9 @@ use holdfast_proto::{
 };
 use std::path::{Path, PathBuf};
 
+const CLEAR_TEXT: &str = "A saved ledger has passwords in clear text: those of replication, and those in workload and \
+                          alerting files. Protect it like a password file.";
+
 #[derive(Clone, Debug, Args, PartialEq, Eq)]
 pub struct SnapshotArgs {
     #[command(subcommand)]
@@ -35,7 +38,7 @@ pub struct SnapshotArgs {
 #[derive(Clone, Debug, Subcommand, PartialEq, Eq)]
 pub enum SnapshotCommand {
     /// Write the whole ledger to a file
-    #[command(after_help = "The file can contain secrets, so only its owner can read it.")]
+    #[command(after_help = CLEAR_TEXT)]
     Save {
         /// The file; - writes to standard output
         file: PathBuf,
@@ -52,6 +55,7 @@ pub enum SnapshotCommand {
     #[command(after_help = "The old cluster must be off: otherwise its singletons would run twice.")]
     Restore(RestoreArgs),
     /// Have the leader back the ledger up regularly
+    #[command(after_help = CLEAR_TEXT)]
     Schedule(ScheduleArgs),
     /// The regular backups of the ledger, the newest first
     List(StoreArgs),
@@ -304,9 +308,16 @@ async fn schedule(session: &Session, args: ScheduleArgs) -> Result<(), CliError>
         ),
         None => "The ledger isn't backed up any more. The backups in the store stay.".to_owned(),
     };
+    let is_unprotected = backup.as_ref().is_some_and(|backup| backup.password.is_none());
     let request = SetLedgerBackupRequest { request_id: request_ids::next(), backup };
     let answer = session.connect().await?.set_ledger_backup(request).await?;
-    session.acted(answer.action(), &sentence)
+    session.acted(answer.action(), &sentence)?;
+    if is_unprotected {
+        eprintln!(
+            "Warning: without --password-file, anyone who can read the store can read the backups. {CLEAR_TEXT}"
+        );
+    }
+    Ok(())
 }
 
 async fn list(session: &Session, args: StoreArgs) -> Result<(), CliError> {

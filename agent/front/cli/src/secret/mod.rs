@@ -125,9 +125,7 @@ async fn set(session: &Session, args: SetArgs) -> Result<(), CliError> {
     let answer = client.set_secret(SetSecretRequest { name, value, restart, if_missing, force }).await?;
     session.answer(&answer, |answer| describe(answer, restart))?;
     if answer.insecure {
-        eprintln!(
-            "Warning: this cluster has no TLS, so anyone who reaches an agent can read the value. Only backups are protected."
-        );
+        eprintln!("Warning: this cluster has no TLS, so anyone who reaches an agent can read the value.");
     }
     if answer.key_needs_export {
         eprintln!(
