@@ -24,7 +24,7 @@ pub enum AnalyzeCommand {
         /// The file; - reads standard input
         file: PathBuf,
         /// With --json: also the template of every line
-        #[arg(long, requires = "json")]
+        #[arg(long)]
         lines: bool,
         /// Rules of your own for well-known messages, beside the built-in ones
         #[arg(long, value_name = "FILE")]
@@ -58,6 +58,10 @@ pub enum AnalyzeCommand {
 pub async fn run(session: &Session, command: AnalyzeCommand) -> Result<u8, CliError> {
     match command {
         AnalyzeCommand::Logs { file, lines, rules } => {
+            // clap doesn't see a `--json` that stands before the command.
+            if lines && !session.json() {
+                return Err(CliError::Usage("--lines needs --json".into()));
+            }
             let rules = read_rules(rules.as_deref())?;
             let written_at = Some(written_at(&file));
             let mut analyzer = Analyzer::new(Options { lines, written_at }, rules);
