@@ -12,7 +12,7 @@ CACHE_LIMIT_GIB=40
 continue_in_cache() {
   [ -z "${CI_CHECKOUT-}" ] || return 0
   export CI_CHECKOUT=$PWD
-  # Incremental builds would double the size of the cache, and slow its first build down.
+  # Developers may have turned incremental builds on, which would double the size of the cache.
   export CARGO_INCREMENTAL=0
   # Some tests run as other users.
   umask 022

@@ -94,5 +94,5 @@ programs_except() {
 import json, sys
 targets = [target for package in json.load(sys.stdin)["packages"] for target in package["targets"]]
 names = {target["name"] for target in targets if "test" in target["kind"]}
-print("--lib --bins", *(f"--test {name}" for name in sorted(names - set(sys.argv[1:]))))' "$@"
+print("--lib", *(f"--test {name}" for name in sorted(names - set(sys.argv[1:]))))' "$@"
 }
