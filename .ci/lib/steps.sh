@@ -17,6 +17,8 @@ begin() {
   LOGS=target/ci-logs/$1
   rm -rf "$LOGS"
   mkdir -p "$LOGS"
+  # .cargo/config.toml includes this file, so it also applies to the builds that tests start.
+  install -m 644 .ci/profile.toml target/ci-profile.toml
   [ "$(id -u)" = 0 ] || return 0
   # The name is short, because sockets are made below it.
   LAB_TMPFS=$(mktemp -d /tmp/hf.XXX)
