@@ -152,10 +152,10 @@ impl Consensus {
     ) -> Result<Self, ConsensusError> {
         let goes_on = store::log_exists(&settings.store);
         let (config, store) = (Arc::new(settings.config()?), settings.store.clone());
-        let network = Network { me: settings.node.0, transport };
+        let leader_contact = Arc::default();
+        let network = Network { me: settings.node.0, transport, leader_contact, timings: settings.timings };
         let tasks = TaskTracker::new();
-        let timings = settings.timings;
-        let parts = Parts { config, timings, network, store, machine, observer, begun };
+        let parts = Parts { config, network, store, machine, observer, begun };
         let core = Core::new(parts, tasks.clone());
         if goes_on {
             core.running().await?;

@@ -8,7 +8,8 @@ use super::{
         Encodable, decode, encode_brief,
         messages::{AppendReply, Campaign, Chunk, ChunkReply},
     },
-    settings::{APPEND_TIMEOUT, CHUNK_BYTES, CHUNK_TIMEOUT},
+    leader_contact::LeaderContact,
+    settings::{APPEND_TIMEOUT, CHUNK_BYTES, CHUNK_TIMEOUT, Timings},
     types::{Snapshot, SnapshotBytes, Types, Vote},
 };
 use cluster_core::ids::NodeId;
@@ -28,23 +29,23 @@ use std::{future::Future, pin::pin, sync::Arc, time::Duration};
 pub(crate) struct Network {
     pub(crate) me: u64,
     pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) leader_contact: Arc<LeaderContact>,
+    pub(crate) timings: Timings,
 }
 
 /// The client of one peer.
 pub(crate) struct Peer {
-    me: u64,
+    network: Network,
     target: u64,
     address: String,
     is_for_heartbeats: bool,
-    transport: Arc<dyn Transport>,
 }
 
 impl RaftNetworkFactory<Types> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> Peer {
-        let (address, transport) = (node.addr.clone(), self.transport.clone());
-        Peer { me: self.me, target, address, is_for_heartbeats: false, transport }
+        Peer { network: self.clone(), target, address: node.addr.clone(), is_for_heartbeats: false }
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &BasicNode) -> Peer {
@@ -59,7 +60,7 @@ impl Peer {
         request: &impl Encodable,
         timeout: Duration,
     ) -> Result<A, RPCError<Types>> {
-        let call = self.transport.call(
+        let call = self.network.transport.call(
             NodeId(self.target),
             self.address.clone(),
             kind,
@@ -82,7 +83,12 @@ impl Peer {
                     RaftRpc::Snapshot => RPCTypes::InstallSnapshot,
                     RaftRpc::TransferLeader => RPCTypes::TransferLeader,
                 };
-                return Err(RPCError::Timeout(Timeout { action, id: self.me, target: self.target, timeout }));
+                return Err(RPCError::Timeout(Timeout {
+                    action,
+                    id: self.network.me,
+                    target: self.target,
+                    timeout,
+                }));
             }
         };
         decode("reply", &reply).map_err(|error| RPCError::Network(NetworkError::new(&error)))
@@ -150,11 +156,20 @@ impl RaftNetworkV2<Types> for Peer {
     }
 
     /// openraft's default grants the pre-vote without asking the peer.
+    ///
+    /// Once `election` has ended the leader's lease, openraft campaigns after a short silence for as long as that leader
+    /// leads. If the evidence was wrong and the leader's messages have arrived again, this voter waits like any other.
     async fn pre_vote(
         &mut self,
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        let Network { leader_contact, timings, .. } = &self.network;
+        if leader_contact.ago().is_some_and(|ago| ago < timings.election_max + timings.election_min) {
+            return Err(RPCError::Network(NetworkError::from_string(
+                "the leader hasn't been silent for long enough",
+            )));
+        }
         self.call(RaftRpc::PreVote, &Campaign::of(request), option.hard_ttl()).await
     }
 
@@ -177,5 +192,54 @@ impl RaftNetworkV2<Types> for Peer {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
         self.call(RaftRpc::TransferLeader, &request, option.hard_ttl()).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cluster_core::timing::WAN;
+    use futures::future::BoxFuture;
+    use std::time::Instant;
+
+    struct GrantsVotes;
+
+    impl Transport for GrantsVotes {
+        fn call(
+            &self,
+            _: NodeId,
+            _: String,
+            _: RaftRpc,
+            _: Vec<u8>,
+            _: Duration,
+        ) -> BoxFuture<'_, Result<Vec<u8>, TransportError>> {
+            Box::pin(async { Ok(encode_brief(&VoteResponse::<Types>::new(Vote::new(1, 3), None, true))) })
+        }
+    }
+
+    async fn gets_a_pre_vote(network: &mut Network) -> bool {
+        let mut peer = network.new_client(2, &BasicNode::default()).await;
+        let option = RPCOption::new(Duration::from_secs(60));
+        peer.pre_vote(VoteRequest::new(Vote::new(2, 1), None), option).await.is_ok()
+    }
+
+    #[tokio::test]
+    async fn a_voter_asks_for_no_pre_vote_while_its_leader_may_still_be_there() {
+        let timings = Timings { election_min: Duration::from_secs(3_600), ..Timings::of(&WAN) };
+        let leader_contact = Arc::new(LeaderContact::default());
+        let mut network = Network {
+            me: 1,
+            transport: Arc::new(GrantsVotes),
+            leader_contact: leader_contact.clone(),
+            timings,
+        };
+        assert!(gets_a_pre_vote(&mut network).await, "it has never heard a leader");
+        leader_contact.at(Instant::now());
+        assert!(!gets_a_pre_vote(&mut network).await);
+        network.timings = Timings { election_min: Duration::ZERO, election_max: Duration::ZERO, ..timings };
+        assert!(gets_a_pre_vote(&mut network).await, "the leader was silent for long enough");
+        network.timings = timings;
+        leader_contact.forget();
+        assert!(gets_a_pre_vote(&mut network).await, "it has evidence that the leader has ended");
     }
 }

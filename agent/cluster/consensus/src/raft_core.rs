@@ -13,7 +13,7 @@ use super::{
     log_store::LogStore,
     network::Network,
     receive::{Receiver, stopped},
-    settings::{Store, Timings},
+    settings::Store,
     state_machine::StateMachine,
     status::{self, Role, Status},
     store::open_store,
@@ -39,7 +39,6 @@ pub type LogOpenedHook = Box<dyn FnOnce() -> BoxFuture<'static, Result<(), Stora
 /// Everything that openraft is started with. It is used once.
 pub(crate) struct Parts {
     pub(crate) config: Arc<openraft::Config>,
-    pub(crate) timings: Timings,
     pub(crate) network: Network,
     pub(crate) store: Store,
     pub(crate) machine: Box<dyn Machine>,
@@ -115,7 +114,8 @@ impl Core {
     }
 
     async fn start_with(&self, parts: Parts) -> Result<Running, ConsensusError> {
-        let Parts { config, timings, network, store, machine, observer, begun } = parts;
+        let Parts { config, network, store, machine, observer, begun } = parts;
+        let (timings, leader_contact) = (network.timings, network.leader_contact.clone());
         let opened = tokio::task::spawn_blocking(move || open_store(&store, machine, observer)).await;
         let (log, file, machine) = opened.map_err(|error| stopped(&error))??;
         // This must happen before any peer gets an answer that depends on this log.
@@ -138,7 +138,6 @@ impl Core {
             report_stopped(&sender, "its core has ended".to_owned());
         });
         self.tasks.spawn(compact_by_size(raft.clone(), log.clone()));
-        let leader_contact = Arc::new(LeaderContact::default());
         let receiver = Receiver::new(raft.clone(), leader_contact.clone(), timings.election_max);
         self.tasks.spawn(heartbeats::send_while_leading(raft.clone(), timings.heartbeat, alarm));
         Ok(Running { raft, receiver, leader_contact, log, started_at: Instant::now(), file })
