@@ -123,6 +123,7 @@ pub(crate) struct SnapshotMeta {
     last_log_id: Option<LogId>,
     last_membership: StoredMembership,
     /// Always empty, and never read.
+    #[serde(default)]
     snapshot_id: String,
 }
 
