@@ -2,6 +2,13 @@
 
 use super::*;
 
+/// The simulated time between two steps of the hosts.
+const STEP_MS: u64 = 20;
+/// The same in an idle cluster.
+const IDLE_STEP_MS: u64 = 100;
+/// A cluster is idle if nothing was committed for this long.
+const IDLE_AFTER_MS: u64 = 300;
+
 /// The work that a server doesn't finish.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Stuck {
@@ -331,12 +338,25 @@ impl Story {
             .join("; ")
     }
 
-    /// Lets three simulated seconds pass.
+    /// Lets three simulated seconds pass. While nothing is committed, the hosts and the leader step less often.
     pub fn settle(&mut self) {
-        for _ in 0..150 {
+        let (end, tick) = (self.play.now + 3_000, self.play.tick);
+        let mut committed_at = self.play.now;
+        while self.play.now < end {
+            let applied = self.play.ledger.applied;
             self.step_inventories();
             self.step_servers();
-            self.play.run(20);
+            let is_idle = self.play.ledger.applied == applied && self.play.now - committed_at >= IDLE_AFTER_MS;
+            if is_idle && self.play.now + IDLE_STEP_MS < end {
+                self.play.tick = IDLE_STEP_MS;
+                self.play.run(IDLE_STEP_MS);
+                self.play.tick = tick;
+            } else {
+                self.play.run(STEP_MS);
+            }
+            if self.play.ledger.applied != applied {
+                committed_at = self.play.now;
+            }
         }
     }
 
