@@ -2,7 +2,7 @@
 # What every package format does at an installation or upgrade. The format's system.sh defines FINISH_UPGRADE,
 # invoke_service and add_system_group.
 
-# How long a restarted agent may take to come back, in seconds. Its workloads move after 60 s, by default.
+# How long a restarted agent may take to come back, in seconds. Its workloads may move after 60 s, by default.
 BACK_WITHIN=30
 # An agent is back once it has answered so many times in a row, one second apart.
 ANSWERS=3
@@ -58,8 +58,8 @@ await_agent() {
   # Not by unit: the journal often can't tell the unit of a process that has ended at once.
   journalctl --quiet --no-pager --output cat --lines 5 --since "@$began" --identifier holdfast 2>&1 |
     sed 's/^/  /' >&2
-  say "workloads of this host stop after agent_timeout, or at once if the voters have no majority. Don't upgrade" \
-    "other hosts yet. Correct the cause (\`journalctl -u holdfast -e\`, \`holdfast doctor\`) and run" \
+  say "workloads of this host may stop after agent_timeout, or at once if the voters have no majority. Don't" \
+    "upgrade other hosts yet. Correct the cause (\`journalctl -u holdfast -e\`, \`holdfast doctor\`) and run" \
     "\`$FINISH_UPGRADE\`, or install the previous version again"
   return 1
 }

@@ -38,7 +38,7 @@ macro_rules! client_commands {
 client_commands! {
     /// Take this host's node out of the cluster for good
     Leave(leave::LeaveArgs) => leave::run,
-    /// Health of the cluster: exits 0 healthy, 1 degraded, 2 critical or no leader, 3 no agent answers
+    /// Health of the cluster: exits 0 healthy, 1 degraded, 2 critical or no leader, 3 the request failed
     Status(status::StatusArgs) => status::run,
     /// The cluster's health, nodes and workloads, live on the whole terminal
     Top(NoArgs) => top::run,

@@ -51,7 +51,7 @@ enum Subject {
         /// Name or id
         node: String,
     },
-    /// One workload: WARNING with too few healthy instances, CRITICAL when none runs
+    /// One workload: WARNING with too few healthy instances, CRITICAL when it is down
     Workload {
         /// Its name
         workload: String,

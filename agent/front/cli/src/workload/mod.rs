@@ -75,7 +75,7 @@ pub enum WorkloadCommand {
         #[arg(long)]
         wait: bool,
     },
-    /// Replace the instances one at a time, which also spreads them over the nodes again
+    /// Replace the instances one at a time, which also spreads replicas over the nodes again
     Restart {
         #[arg(required_unless_present = "outdated")]
         workload: Option<String>,
