@@ -36,7 +36,7 @@ templates! {
     1529 INSTANCE_NOT_RUNNING "instance {0} of {1} doesn't run: start it first"
     1530 SNAPSHOTS_OWNED "the snapshots of this id belong to this cluster already"
     1531 DATA_NODE_AWAY "the newest data of {0} is on {1}, which is away"
-    1532 NOTHING_TO_BACK_UP "instance {0} of {1} doesn't run, so it takes no snapshot: `holdfast backup list {1}` shows the existing ones"
+    1532 NOTHING_TO_BACK_UP "instance {0} of {1} doesn't run: its last snapshot was written when it was stopped"
     1533 NO_SNAPSHOT "instance {0} of {1} has no snapshot yet"
     1534 NO_BACKUP_SECTION "{0} has no snapshots: its file has no section {1}"
     1535 NO_DATA_SECTION "{0} has no data: its file has no section data"
