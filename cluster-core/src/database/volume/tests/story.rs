@@ -346,7 +346,8 @@ impl Story {
             let applied = self.play.ledger.applied;
             self.step_inventories();
             self.step_servers();
-            let is_idle = self.play.ledger.applied == applied && self.play.now - committed_at >= IDLE_AFTER_MS;
+            let is_idle =
+                self.play.ledger.applied == applied && self.play.now - committed_at >= IDLE_AFTER_MS;
             if is_idle && self.play.now + IDLE_STEP_MS < end {
                 self.play.tick = IDLE_STEP_MS;
                 self.play.run(IDLE_STEP_MS);
