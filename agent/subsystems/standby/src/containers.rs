@@ -17,7 +17,7 @@ use std::{net::IpAddr, path::PathBuf, time::Duration};
 use tokio::time::timeout;
 
 const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
-/// Values of `docker.network` that name no network.
+/// Values of `docker.network` and of Compose's `network_mode` that name no network.
 const NETWORK_MODES: [&str; 7] = ["bridge", "default", "host", "none", "pasta", "private", "slirp4netns"];
 
 /// The engine doesn't answer. It may just be restarting.
@@ -31,6 +31,8 @@ pub struct ProjectNeeds {
     pub devices: Vec<PathBuf>,
     /// The networks that it would use as they are, or would replace.
     pub networks: Vec<String>,
+    /// The values of `network_mode`, except networks that the project defines.
+    pub network_modes: Vec<String>,
 }
 
 impl ProjectNeeds {
@@ -47,6 +49,13 @@ impl ProjectNeeds {
         });
         let pools = created.filter_map(|(_, network)| network.get("ipam")?["config"].as_array()).flatten();
         let started = project.services.values().filter(|service| service.replicas > 0);
+        let networks: Vec<_> = project.named_networks().into_values().map(|network| network.name).collect();
+        let network_modes = started
+            .clone()
+            .filter_map(|service| service.definition.get("network_mode")?.as_str())
+            .map(str::to_owned)
+            .filter(|mode| !networks.contains(mode))
+            .collect();
         // Older versions of Compose write a device as "SOURCE:TARGET".
         let devices = started
             .flat_map(|service| service.list("devices"))
@@ -54,7 +63,8 @@ impl ProjectNeeds {
         Self {
             subnets: pools.filter_map(|pool| pool["subnet"].as_str()).map(str::to_owned).collect(),
             devices: devices.filter(|source| source.starts_with('/')).map(PathBuf::from).collect(),
-            networks: project.named_networks().into_values().map(|network| network.name).collect(),
+            networks,
+            network_modes,
         }
     }
 }
@@ -119,13 +129,17 @@ impl Engine {
         if cannot_pull && own.is_none() {
             return Ok(Some(standbys::IMAGE_MISSING.with(&[&container.image])));
         }
-        let name = container.network.as_deref().unwrap_or("default");
-        if NETWORK_MODES.contains(&name) || name.contains(':') {
+        self.missing_network(container.network.as_deref().unwrap_or("default")).await
+    }
+
+    /// `mode` is a network's name or id, one of `NETWORK_MODES`, or a reference such as "container:NAME".
+    async fn missing_network(&mut self, mode: &str) -> Result<Option<Text>, NoAnswer> {
+        if NETWORK_MODES.contains(&mode) || mode.contains(':') {
             return Ok(None);
         }
         let exists =
-            self.networks().await?.iter().any(|network| network.name == name || network.id.starts_with(name));
-        Ok((!exists).then(|| standbys::NETWORK_MISSING.with(&[&name])))
+            self.networks().await?.iter().any(|network| network.name == mode || network.id.starts_with(mode));
+        Ok((!exists).then(|| standbys::NETWORK_MISSING.with(&[&mode])))
     }
 
     /// For the running host. A site that a proxy leaves behind is down, although all workloads run.
@@ -143,6 +157,11 @@ impl Engine {
         workload: &str,
         needs: &ProjectNeeds,
     ) -> Result<Option<Text>, NoAnswer> {
+        for mode in &needs.network_modes {
+            if let Some(problem) = self.missing_network(mode).await? {
+                return Ok(Some(problem));
+            }
+        }
         if needs.subnets.is_empty() {
             return Ok(None);
         }
@@ -220,5 +239,29 @@ mod tests {
         });
         assert_eq!(needs.subnets, ["10.1.0.0/24"]);
         assert_eq!(needs.devices, ["/dev/a", "/dev/b"].map(PathBuf::from));
+    }
+
+    #[tokio::test]
+    async fn a_project_needs_the_network_that_a_network_mode_names() {
+        for (mode, replicas, is_missing) in [
+            ("absent", 1, true),
+            ("absent", 0, false),
+            ("present", 1, false),
+            ("shared", 1, false),
+            ("host", 1, false),
+            ("service:db", 1, false),
+        ] {
+            let definition = from_value(json!({ "network_mode": mode })).unwrap();
+            let needs = ProjectNeeds::of(&Project {
+                services: [("app".to_owned(), Service { definition, replicas, ..Service::default() })].into(),
+                networks: from_value(json!({ "front": { "name": "shared" } })).unwrap(),
+                as_compose: true,
+                ..Project::default()
+            });
+            let present = Network { name: "present".to_owned(), ..Network::default() };
+            let mut engine = Engine { connection: None, networks: Some(vec![present]) };
+            let expected = is_missing.then(|| standbys::NETWORK_MISSING.with(&[&mode]));
+            assert_eq!(engine.problem_of_project("mail", &needs).await, Ok(expected), "{mode}");
+        }
     }
 }
