@@ -9,7 +9,7 @@ use holdfast_proto::v1::{ChooseDataRequest, PlanAction};
 
 #[derive(Clone, Debug, Subcommand, PartialEq, Eq)]
 pub enum DataCommand {
-    /// The images and data directories on all hosts, and which of them may be deleted
+    /// The data of present and former volumes on all hosts, and which of it may be deleted
     List {
         /// Only those of this workload, which may have been deleted
         workload: Option<String>,
