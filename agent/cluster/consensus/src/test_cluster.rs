@@ -86,6 +86,8 @@ struct Links {
     up: BTreeMap<NodeId, Consensus>,
     /// Nodes whose calls time out, in both directions.
     cut: BTreeSet<NodeId>,
+    /// Elections work, but no entry can be sent.
+    refuses_appends: bool,
 }
 
 struct Link {
@@ -114,7 +116,8 @@ impl Transport for Link {
                 tokio::time::sleep(timeout).await;
                 return Err(TransportError::TimedOut(target, timeout));
             }
-            let Some(peer) = peer else {
+            let is_refused = matches!(kind, RaftRpc::Append) && self.links.lock().unwrap().refuses_appends;
+            let Some(peer) = peer.filter(|_| !is_refused) else {
                 return Err(TransportError::Unreachable(target, "connection refused".to_owned()));
             };
             let reply = peer.handle(kind, &payload).await;
@@ -194,8 +197,14 @@ impl Cluster {
         self.links.lock().unwrap().cut.insert(id);
     }
 
+    pub(super) fn refuse_appends(&self) {
+        self.links.lock().unwrap().refuses_appends = true;
+    }
+
     pub(super) fn heal(&self) {
-        self.links.lock().unwrap().cut.clear();
+        let mut links = self.links.lock().unwrap();
+        links.cut.clear();
+        links.refuses_appends = false;
     }
 
     pub(super) fn on(&self, id: NodeId) -> &Consensus {

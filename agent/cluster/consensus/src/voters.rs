@@ -83,8 +83,7 @@ impl Consensus {
 
     async fn change_after_previous(&self, expected: LogId, change: Change) -> Result<(), ConsensusError> {
         let raft = self.raft()?.clone();
-        // Raft permits one uncommitted configuration, and a new leader may have inherited one.
-        self.wait_while_leading(|status| status.committed >= status.voter_config).await;
+        self.wait_while_leading(may_change_voters).await;
         let newest = *raft.metrics().borrow_watched().membership_config.log_id();
         if newest.as_ref().map(log_id) != Some(expected) {
             return Err(ConsensusError::VotersChanged);
@@ -107,6 +106,12 @@ impl Consensus {
         let mut statuses = self.watch();
         _ = statuses.wait_for(|status| status.role != Role::Leader || condition(status)).await;
     }
+}
+
+/// Raft permits one uncommitted configuration, and a new leader may have inherited one. It also permits no change before
+/// the leader has committed an entry of its own term.
+fn may_change_voters(status: &Status) -> bool {
+    status.committed >= status.voter_config && status.committed.is_some_and(|entry| entry.term == status.term)
 }
 
 fn ids(nodes: BTreeSet<NodeId>) -> BTreeSet<u64> {

@@ -178,3 +178,26 @@ async fn a_change_waits_until_the_previous_one_is_committed() {
     assert_eq!(cluster.on(leader).status().learners, []);
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_waits_until_a_new_leader_has_committed_its_first_entry() {
+    let cluster = Cluster::three(patient, 0).await;
+    let written = cluster.write(1).await;
+    let (leader, config) = cluster.config().await;
+    let heir = cluster.follower().await;
+    cluster.until("the heir has the log", |c| c.on(heir).status().committed >= Some(written)).await;
+    cluster.refuse_appends();
+    cluster.on(leader).transfer_leader(heir).await.unwrap();
+    cluster.until("the heir leads", |c| c.on(heir).status().role == Role::Leader).await;
+
+    let consensus = cluster.on(heir).clone();
+    let mut change =
+        tokio::spawn(async move { consensus.add_learner(config, NodeId(4), "addr-4".to_owned()).await });
+    let early = tokio::time::timeout(Duration::from_millis(100), &mut change).await;
+    assert!(early.is_err(), "answered before the first commit: {early:?}");
+
+    cluster.heal();
+    change.await.unwrap().unwrap();
+    assert_eq!(cluster.on(heir).status().learners, [(NodeId(4), "addr-4".to_owned())]);
+    cluster.stop().await;
+}
