@@ -28,12 +28,21 @@ impl Stored {
         Self { path, _directory: directory }
     }
 
+    /// The child of another test has a closed image, and thus its lock, until it executes its program.
+    fn open_once_unlocked(&self) -> Result<Image, Error> {
+        let mut opened = None;
+        holdfast_wait::until("the image is unlocked", || {
+            !matches!(opened.insert(Image::open(&self.path)), Err(Error::LockedImage(_)))
+        });
+        opened.unwrap()
+    }
+
     fn open(&self) -> Image {
-        Image::open(&self.path).unwrap()
+        self.open_once_unlocked().unwrap()
     }
 
     fn error(&self) -> Error {
-        Image::open(&self.path).unwrap_err()
+        self.open_once_unlocked().unwrap_err()
     }
 
     fn overwrite(&self, offset: u64, bytes: &[u8]) {
@@ -160,7 +169,7 @@ fn a_label_of_a_newer_version_is_refused_although_the_other_label_is_readable() 
 fn an_image_is_locked_until_its_last_descriptor_is_closed() {
     let stored = Stored::with_regions(1);
     let inherited = stored.open().file.try_clone().unwrap();
-    assert!(matches!(stored.error(), Error::LockedImage(_)));
+    assert!(matches!(Image::open(&stored.path), Err(Error::LockedImage(_))));
     drop(inherited);
     stored.open();
 }

@@ -89,10 +89,18 @@ mod tests {
         let name = format!("holdfast-test/{}", std::process::id());
         let answer = || ask(&name, Duration::from_secs(60)).map(|answer| answer.bytes);
         for text in ["first", "second"] {
-            let server = Server::start(&name, move || text.into()).unwrap();
+            // The child of another test has the previous socket until it executes its program.
+            let mut server = None;
+            holdfast_wait::until("the name is free", || {
+                server = Server::start(&name, move || text.into()).ok();
+                server.is_some()
+            });
+            let server = server.unwrap();
             assert!(Server::start(&name, Vec::new).is_err());
             assert_eq!(answer(), Some(text.into()));
+            let listener = Arc::downgrade(&server.listener);
             drop(server);
+            assert_eq!(listener.strong_count(), 0);
             assert_eq!(answer(), None);
         }
     }
