@@ -133,7 +133,7 @@ fn agent(config: AgentConfig) -> ExitCode {
         }
     });
     if let Ok(Err(error)) = &ended {
-        failed(&error.to_string());
+        _ = failed(&error.to_string());
         start_note::set(Note::Failed(error.to_string()));
         if !matches!(error, AgentError::Copied(_)) {
             runtime.block_on(start_pause::wait(start_pause::after(began.elapsed(), start_pause::PAUSE_MAX)));

@@ -10,7 +10,7 @@ use croner::{
     time::{CivilDateTime, CronDateTime, Resolution, Weekday},
 };
 use jiff::{
-    SignedDuration, Timestamp, Zoned,
+    SignedDuration, Timestamp, ZonedDateTime,
     civil::DateTime,
     tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase},
 };
@@ -58,7 +58,7 @@ impl Times {
 
     fn local(&self, at: WallTime) -> Option<Local> {
         let at = Timestamp::from_millisecond(i64::try_from(at.0).ok()?).ok()?;
-        Some(Local(at.to_zoned(self.zone.clone())))
+        Some(Local(at.to_zoned_datetime(self.zone.clone())))
     }
 }
 
@@ -68,7 +68,7 @@ fn wall(local: &Local) -> Option<WallTime> {
 
 /// A local time, as croner needs it.
 #[derive(Clone, Debug)]
-struct Local(Zoned);
+struct Local(ZonedDateTime);
 
 impl CronDateTime for Local {
     fn to_civil(&self) -> CivilDateTime {
@@ -95,7 +95,8 @@ impl CronDateTime for Local {
         let (month, day) = (part(civil.month())?, part(civil.day())?);
         let (hour, minute, second) = (part(civil.hour())?, part(civil.minute())?, part(civil.second())?);
         let local = DateTime::new(year, month, day, hour, minute, second, 0);
-        let found = self.0.time_zone().to_ambiguous_zoned(local.map_err(|_| CronError::InvalidDate)?);
+        let found =
+            self.0.time_zone().to_ambiguous_zoned_datetime(local.map_err(|_| CronError::InvalidDate)?);
         let invalid = |_| CronError::InvalidTime;
         Ok(match found.offset() {
             AmbiguousOffset::Unambiguous { .. } => {

@@ -48,7 +48,6 @@ const IDLE_TICK: Duration = Duration::from_millis(200);
 const EXIT_INTERRUPTED: u8 = 130;
 
 /// Runs the demo; its last line is `PASS` or `FAIL: why`.
-#[must_use]
 pub fn main(args: DemoArgs) -> ExitCode {
     let outcome = prepare().and_then(|runtime| runtime.block_on(run_until_signal(args)));
     match outcome {

@@ -31,7 +31,6 @@ const STAMP_BYTES: u64 = 512;
 const STAMP_READS: u32 = 20;
 
 /// The entry point of the service.
-#[must_use]
 pub fn main(arguments: &[OsString]) -> ExitCode {
     match run(arguments) {
         Ok(()) => ExitCode::SUCCESS,

@@ -22,7 +22,6 @@ use settings::Settings;
 use std::fmt::Write as _;
 use target::{Admission, Target};
 
-#[must_use]
 pub fn main(args: JoinArgs, token: Option<String>) -> LocalBoxFuture<'static, Result<Joined, CliError>> {
     join(args, token).boxed_local()
 }

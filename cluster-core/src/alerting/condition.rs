@@ -241,7 +241,7 @@ impl Condition {
                 measured::check_variable(&name, facts.variables).map(|()| None)
             }
             // A ratio of two counters that don't grow is NaN.
-            Ok(Err(ExecutionError::NoSuchOverload(error))) if compares_nan(&error) => Ok(None),
+            Ok(Err(error)) if expression::orders_nan(&error) => Ok(None),
             Ok(Err(
                 ExecutionError::UnsupportedBinaryOperator(_, Value::Float(_), Value::Int(whole))
                 | ExecutionError::UnsupportedBinaryOperator(_, Value::Int(whole), Value::Float(_)),
@@ -252,12 +252,6 @@ impl Condition {
             Err(_) => Err("it can't be evaluated".to_owned()),
         }
     }
-}
-
-/// Whether the error is that of a comparison of numbers, which fails only for NaN.
-fn compares_nan(error: &cel::OverloadError) -> bool {
-    let is_number = |kind: &String| ["double", "int", "uint"].contains(&kind.as_str());
-    ["_<_", "_<=_", "_>_", "_>=_"].contains(&error.function()) && error.argument_types().iter().all(is_number)
 }
 
 impl Facts {
@@ -271,7 +265,7 @@ impl Facts {
             (workload, _) => ("workload", workload),
         };
         let subject = BTreeMap::from([("kind", kind), ("name", name)]);
-        let mut context = Context::default();
+        let mut context = expression::context();
         for severity in Severity::ALL {
             context.add_variable_from_value(severity.name(), Value::Int(rank(severity)));
         }
@@ -453,6 +447,19 @@ mod tests {
         ] {
             assert!(can(possible), "{possible}");
         }
+    }
+
+    #[test]
+    fn zero_divided_by_zero_has_no_order() {
+        let result = |text: &str| Condition::compile(text).unwrap().evaluate(&Facts::of(&sample()));
+        for operator in ["<", "<=", ">", ">="] {
+            for text in [format!("0.0 / 0.0 {operator} 1"), format!("!(0.5 {operator} 0.0 / 0.0)")] {
+                assert_eq!(result(&text), Ok(None), "{text}");
+            }
+        }
+        assert_eq!(result("[0.0 / 0.0].exists(ratio, ratio > 0.5)"), Ok(None));
+        assert_eq!(result("0.0 / 0.0 > 0.5 || 1.0 / 0.0 > 0.5"), Ok(Some(true)));
+        assert_eq!(result("0.0 / 0.0 > 0.5 && node < 'a'"), Ok(Some(false)));
     }
 
     #[test]

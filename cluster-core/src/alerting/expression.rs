@@ -5,7 +5,7 @@
 
 use super::{measured, re2};
 use cel::{
-    IdedExpr,
+    Context, ExecutionError, IdedExpr, Value,
     common::ast::{CallExpr, EntryExpr, Expr, ListExpr, LiteralValue, SelectExpr, operators},
 };
 use std::collections::BTreeSet;
@@ -13,6 +13,10 @@ use std::collections::BTreeSet;
 const LABELS: &str = "labels";
 const SEVERITY: &str = "severity";
 const MATCHES: &str = "matches";
+/// A function that returns its argument, but fails for NaN. Users can't type this name.
+const ORDERED: &str = "@ordered";
+const ORDERINGS: [&str; 4] =
+    [operators::LESS, operators::LESS_EQUALS, operators::GREATER, operators::GREATER_EQUALS];
 const COMPARISONS: [&str; 6] = [
     operators::EQUALS,
     operators::NOT_EQUALS,
@@ -54,8 +58,24 @@ pub struct Comparisons {
     pub(super) only_constants: bool,
 }
 
-/// Rewrites the tree so that an absent label reads as an empty string, and regular expressions have the syntax of RE2.
-/// With `rank`, `severity` can be compared with the name of a severity.
+/// A context without variables, in which rewritten trees can be evaluated.
+pub(super) fn context() -> Context<'static, 'static> {
+    let ordered = |value: Value| match value {
+        Value::Float(number) if number.is_nan() => Err(ExecutionError::function_error(ORDERED, "NaN")),
+        value => Ok(value),
+    };
+    let mut context = Context::default();
+    context.add_function(ORDERED, ordered).expect("CEL has no function of this name");
+    context
+}
+
+/// Whether the evaluation of a rewritten tree failed because it asked whether NaN is less or greater than something.
+pub(super) fn orders_nan(error: &ExecutionError) -> bool {
+    matches!(error, ExecutionError::FunctionError { function, .. } if function == ORDERED)
+}
+
+/// Rewrites the tree so that an absent label reads as an empty string, regular expressions have the syntax of RE2, and
+/// NaN has no order. With `rank`, `severity` can be compared with the name of a severity.
 pub(super) fn rewrite(expression: &mut IdedExpr, rank: Option<fn(&str) -> Option<i64>>) {
     if let Expr::Call(call) = &expression.expr
         && let Some(variable) = measured::variable_of(call)
@@ -66,6 +86,11 @@ pub(super) fn rewrite(expression: &mut IdedExpr, rank: Option<fn(&str) -> Option
     visit_children(&mut expression.expr, &mut |child| rewrite(child, rank));
     if let (Expr::Call(call), Some(rank)) = (&mut expression.expr, rank) {
         rank_severities(call, rank);
+    }
+    if let Expr::Call(call) = &mut expression.expr
+        && ORDERINGS.contains(&call.func_name.as_str())
+    {
+        call.args.iter_mut().for_each(require_order);
     }
     if let Expr::Call(call) = &mut expression.expr
         && let Some(pattern) = pattern(call)
@@ -93,6 +118,14 @@ pub(super) fn rewrite(expression: &mut IdedExpr, rank: Option<fn(&str) -> Option
     let args = vec![node(present), node(value), node(empty)];
     expression.expr =
         Expr::Call(CallExpr { func_name: operators::CONDITIONAL.to_owned(), target: None, args });
+}
+
+/// In CEL, `NaN > 1` is false, so a ratio of two idle counters would end an alert, and its negation would raise one.
+fn require_order(operand: &mut IdedExpr) {
+    if !matches!(operand.expr, Expr::Literal(_)) {
+        let args = vec![IdedExpr { id: operand.id, expr: std::mem::take(&mut operand.expr) }];
+        operand.expr = Expr::Call(CallExpr { func_name: ORDERED.to_owned(), target: None, args });
+    }
 }
 
 /// Replaces the names of severities by their ranks, in `severity == 'critical'` and

@@ -3,7 +3,7 @@
 //!
 //! Not here: the variables of alerts (`condition`), and the evaluation of rules (`user_rules`).
 
-use super::{condition::Facts, measured};
+use super::{condition::Facts, expression, measured};
 use crate::{
     ids::NodeId,
     ledger::{
@@ -13,7 +13,7 @@ use crate::{
     metrics::{Metric, Scope},
     recovery::{Heard, RecoveryView},
 };
-use cel::{Context, Value};
+use cel::Value;
 use std::collections::BTreeMap;
 
 /// The variables of a node. The percentages and `health_score` are its vitals. They aren't known for a node that isn't
@@ -70,7 +70,7 @@ pub fn of_node(view: &RecoveryView<'_>, id: NodeId, node: &Node, instances: i64)
 #[must_use]
 pub fn of_place(node: &Node) -> Facts {
     let profile = &node.profile;
-    let mut context = Context::default();
+    let mut context = expression::context();
     context.add_variable_from_value("name", profile.name.clone());
     context.add_variable_from_value("zone", profile.zone.clone());
     context.add_variable("labels", &profile.labels).expect("a map of strings always becomes a value");
@@ -86,7 +86,7 @@ pub(super) fn fixed_of_node(node: &Node) -> Facts {
 
 /// The variables of a workload that don't depend on its state.
 pub(super) fn fixed_of_workload(name: &str, workload: &Workload) -> Facts {
-    let mut context = Context::default();
+    let mut context = expression::context();
     context.add_variable_from_value("name", name.to_owned());
     context.add_variable_from_value("kind", workload.spec.kind.word().to_owned());
     Facts { context, variables: measured::WORKLOAD.as_slice() }
@@ -101,7 +101,7 @@ const fn role(role: Role) -> &'static str {
 
 fn node_facts(node: &Node, heard: Option<Heard>, vitals: Option<&Vitals>, instances: i64) -> Facts {
     let profile = &node.profile;
-    let mut context = Context::default();
+    let mut context = expression::context();
     let scheduling = match node.scheduling {
         Scheduling::Eligible => "eligible",
         Scheduling::Draining => "draining",
@@ -217,7 +217,7 @@ fn workload_facts(
     restarts: i64,
     stopped: bool,
 ) -> Facts {
-    let mut context = Context::default();
+    let mut context = expression::context();
     context.add_variable_from_value("name", name.to_owned());
     context.add_variable_from_value("kind", kind.word().to_owned());
     let numbers =

@@ -40,7 +40,7 @@ impl Hours {
         let Some(at) = i64::try_from(at.0).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()) else {
             return false;
         };
-        let local = at.to_zoned(self.zone.clone());
+        let local = at.to_zoned_datetime(self.zone.clone());
         let minute = u16::from(local.hour().unsigned_abs()) * 60 + u16::from(local.minute().unsigned_abs());
         let today = self.begin_on(local.date());
         let yesterday = local.date().yesterday().is_ok_and(|date| self.begin_on(date));
@@ -73,7 +73,7 @@ impl Hours {
         const DAYS: usize = 8 * 366;
         let from = i64::try_from(from.0).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
         let Some(from) = from else { return false };
-        let first = from.to_zoned(self.zone.clone()).date();
+        let first = from.to_zoned_datetime(self.zone.clone()).date();
         let mut days = std::iter::successors(first.yesterday().ok(), |date| date.tomorrow().ok());
         days.by_ref().take(DAYS).any(|date| self.begin_on(date))
     }

@@ -266,7 +266,7 @@ impl Slot {
             Event::Lease(epoch) => self.lease = epoch,
             Event::Leaderless(is_leaderless) => self.is_leaderless = is_leaderless,
             Event::Maintenance(is_on) => self.set_maintenance(is_on),
-            Event::Halted(placement) => self.halted = Some(placement).filter(|_| self.in_maintenance),
+            Event::Halted(placement) => self.halted = self.in_maintenance.then_some(placement),
             Event::Adopted { instance, placement } => self.adopt(instance, placement),
             Event::GuardStarted { instance, pid, started_at } => {
                 self.started(instance, pid, started_at, effects);
@@ -483,7 +483,7 @@ impl Slot {
         let report = match answer {
             Answer::StartAt(at) => {
                 self.not_before = Some(at);
-                let restart_at = Some(at).filter(|_| !lease_lost);
+                let restart_at = (!lease_lost).then_some(at);
                 Report::Exited { instance, generation, outcome, restart_at }
             }
             Answer::GiveUp => {

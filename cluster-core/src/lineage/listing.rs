@@ -134,7 +134,7 @@ impl Listing<'_> {
             Some(record) if is_original(record) && self.has_newest_data(record) => ItemState::Outdated,
             Some(_) | None => ItemState::Unknown,
         };
-        let summary = Some(found.summary).filter(|_| found.problem.is_none());
+        let summary = found.problem.is_none().then_some(found.summary);
         Some(Item {
             service: service.to_owned(),
             node: id,

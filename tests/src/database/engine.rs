@@ -89,7 +89,7 @@ impl Engine for Imitation<'_, '_> {
     }
 
     fn copy(&self) -> Option<CopyId> {
-        Some(self.around.disks.label()?.copy).filter(|_| self.around.reporting != Reporting::WithoutCopies)
+        (self.around.reporting != Reporting::WithoutCopies).then_some(self.around.disks.label()?.copy)
     }
 
     fn mark(&mut self, generation: Generation) -> Result<(), Error> {

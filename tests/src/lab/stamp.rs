@@ -23,7 +23,7 @@ fn stamp(path: &Path, prints_too: bool) -> ! {
     let generation = std::env::var("HOLDFAST_GENERATION").unwrap_or_else(|_| "0".into());
     let mut file =
         OpenOptions::new().create(true).append(true).open(path).expect("the lab's directory exists");
-    for count in 0_u64.. {
+    for count in 0..=u64::MAX {
         // One write for each line, so that the lines of two writers don't mix.
         let line = format!("{generation} {}\n", boot_time_ns());
         file.write_all(line.as_bytes()).expect("the lab's disk has room");

@@ -170,5 +170,5 @@ impl Status {
 #[must_use]
 pub fn since(origin: SystemTime, time: Option<&String>) -> Option<Duration> {
     let at: jiff::Timestamp = time?.parse().ok()?;
-    SystemTime::from(at).duration_since(origin).ok()
+    SystemTime::try_from(at).ok()?.duration_since(origin).ok()
 }

@@ -12,12 +12,8 @@ use std::{
     process::Command,
 };
 
-const PROGRAMS: [(&str, &str); 4] = [
-    ("node", "nodejs"),
-    ("syslog-ng", "syslog-ng-core"),
-    ("journalctl", "systemd"),
-    ("unshare", "util-linux"),
-];
+const PROGRAMS: [(&str, &str); 3] =
+    [("syslog-ng", "syslog-ng-core"), ("journalctl", "systemd"), ("unshare", "util-linux")];
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/peers/export");
 const TARGET: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target");
 
@@ -39,6 +35,7 @@ pub fn missing() -> Option<String> {
     installed::missing(&PROGRAMS)
         .or_else(|| (!installed::is_root()).then(|| "a journald needs root".to_owned()))
         .or_else(|| has(rotel().is_some(), "rotel"))
+        .or_else(|| has(node().is_file(), "Node.js"))
         .or_else(|| has(node_modules().join("@fluent-org/logger").is_dir(), "@fluent-org/logger"))
 }
 
@@ -46,6 +43,10 @@ pub fn missing() -> Option<String> {
 #[must_use]
 pub fn missing_for_stand_ins() -> Option<String> {
     installed::missing(&[("python3", "python3")])
+}
+
+fn node() -> PathBuf {
+    Path::new(TARGET).join("peers-nodejs/bin/node")
 }
 
 fn node_modules() -> PathBuf {
@@ -82,7 +83,7 @@ impl Receiver {
     /// The server of the package @fluent-org/logger, with a shared key and a user.
     pub fn fluentd() -> Result<Self, LabError> {
         Self::start(|port, file, _| {
-            let mut command = Command::new("node");
+            let mut command = Command::new(node());
             command.env("NODE_PATH", node_modules());
             command.arg(Path::new(SCRIPTS).join("fluentd.js")).arg(port.to_string()).arg(file);
             Ok(command)

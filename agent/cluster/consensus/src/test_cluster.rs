@@ -43,8 +43,8 @@ impl Machine for Numbers {
 
     fn restore(&mut self, bytes: &[u8]) -> Result<(), MachineError> {
         let (count, rest) = bytes.split_first_chunk::<8>().ok_or("too short")?;
-        let numbers = rest.chunks_exact(8).take(u64::from_le_bytes(*count) as usize);
-        *self.seen.lock().unwrap() = numbers.map(|n| u64::from_le_bytes(n.try_into().unwrap())).collect();
+        let numbers = rest.as_chunks().0.iter().take(u64::from_le_bytes(*count) as usize);
+        *self.seen.lock().unwrap() = numbers.map(|n| u64::from_le_bytes(*n)).collect();
         Ok(())
     }
 }

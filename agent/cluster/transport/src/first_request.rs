@@ -73,7 +73,7 @@ fn find(bytes: &[u8], methods: &Methods) -> Option<bool> {
 
 /// Whether the settings are those of `client::endpoint`, in any release.
 fn is_own_client(settings: &[u8]) -> bool {
-    settings.chunks_exact(6).any(|setting| {
+    settings.as_chunks::<6>().0.iter().any(|setting| {
         let (name, value) = setting.split_at(2);
         name == INITIAL_WINDOW_SIZE.to_be_bytes() && value == STREAM_WINDOW_BYTES.to_be_bytes()
     })

@@ -44,7 +44,6 @@ pub const IO_COMMAND: &str = "volume-io";
 pub const VIEW_COMMAND: &str = "volume-view";
 
 /// Must be called before any thread exists.
-#[must_use]
 pub fn main(command: &str) -> ExitCode {
     let result = match command {
         IO_COMMAND => blocks::run(),

@@ -96,7 +96,6 @@ pub struct Joined {
 ///
 /// # Safety
 /// The process must have one thread, as this may change its environment.
-#[must_use]
 pub unsafe fn main(arguments: impl IntoIterator<Item = OsString>, entry: Entry) -> ExitCode {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
     // Before anything else: a guard is responsible for an instance and a keeper for the lease, so no other part of this

@@ -232,7 +232,7 @@ pub fn time(seconds: i64, nanos: i32) -> Option<String> {
 #[must_use]
 pub fn time_in_zone(seconds: i64, zone: &str) -> Option<String> {
     let found = jiff::tz::TimeZoneDatabase::bundled().get(zone).ok().filter(|_| zone != "UTC")?;
-    let local = jiff::Timestamp::from_second(seconds).ok()?.to_zoned(found);
+    let local = jiff::Timestamp::from_second(seconds).ok()?.to_zoned_datetime(found);
     Some(format!("{} {zone} (UTC{})", local.strftime("%Y-%m-%d %H:%M"), local.strftime("%:z")))
 }
 

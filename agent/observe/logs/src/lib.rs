@@ -45,6 +45,10 @@ pub mod multiline;
 pub mod secrets;
 pub mod watch;
 
+// Only the benchmark uses it, but a development dependency can't be optional.
+#[cfg(feature = "comparisons")]
+use logdrain as _;
+
 pub use known::Rules;
 pub use level::Level;
 pub use line::{Line, Time};

@@ -191,7 +191,7 @@ fn unescape(text: &[u8]) -> String {
     while let Some((first, tail)) = rest.split_first() {
         let digits = tail.strip_prefix(b"x").and_then(|tail| tail.get(..2)).filter(|_| *first == b'\\');
         let code = digits.and_then(|digits| u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok());
-        match code.filter(|code| !code.is_ascii_control() || [b'\n', b'\t'].contains(code)) {
+        match code.filter(|code| !code.is_ascii_control() || b"\n\t".contains(code)) {
             Some(code) => {
                 bytes.push(code);
                 rest = &tail[3..];

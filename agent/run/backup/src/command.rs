@@ -34,7 +34,6 @@ struct Request {
 
 /// Runs `restore-if-needed`, `keep`, `backup`, `finish`, `last-backup`, `links`, `list`, `restore`, `save-left` or `state`.
 /// Errors go to stderr.
-#[must_use]
 pub fn main(command: &str, open_view: OpenView) -> ExitCode {
     match run(command, open_view) {
         Ok(()) => ExitCode::SUCCESS,

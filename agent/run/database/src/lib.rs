@@ -40,7 +40,6 @@ extern "C" fn ask_to_stop(_signal: libc::c_int) {
 }
 
 /// Must be called before any thread exists.
-#[must_use]
 pub fn main(command: &str) -> ExitCode {
     match run(command) {
         Ok(()) => ExitCode::SUCCESS,

@@ -36,7 +36,6 @@ pub const TERMINATED: u8 = 128 + 15;
 const REMOVE_WITHIN: Duration = Duration::from_secs(10);
 
 /// Runs the container of the settings in `HOLDFAST_DRIVER`, and exits with its exit code.
-#[must_use]
 pub fn run() -> ExitCode {
     process(async |settings: &Settings, docker, terminate| {
         let begin = async {
@@ -54,7 +53,6 @@ pub fn run() -> ExitCode {
 }
 
 /// Only downloads the image, so that the start is quick.
-#[must_use]
 pub fn prepare() -> ExitCode {
     process(async |settings: &Settings, docker, terminate| {
         let provide = async {

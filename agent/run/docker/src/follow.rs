@@ -135,6 +135,7 @@ pub async fn stop(docker: &Docker, container: &str, signal: Option<StopSignal>, 
             patient
                 .stop_container(container, Some(StopContainerOptions { t: Some(left), signal: None }))
                 .await
+                .map(drop)
         };
         match asked {
             // The signal wasn't sent.

@@ -8,7 +8,11 @@ use crate::{
     registry,
     settings::Settings,
 };
-use bollard::{BollardRequest, Docker, errors::Error as EngineError, query_parameters::CreateImageOptions};
+use bollard::{
+    BollardRequest, Docker,
+    errors::Error as EngineError,
+    query_parameters::{CreateImageOptions, InspectImageOptions},
+};
 use cluster_core::{
     ledger::Pull,
     text::{Text, ToText, catalogue::starts},
@@ -77,7 +81,7 @@ impl Defaults {
 pub async fn provide(docker: &Docker, settings: &Settings) -> Result<(), Error> {
     let image = &settings.image;
     if settings.pull != Pull::Always {
-        match docker.inspect_image(image).await {
+        match docker.inspect_image(image, None::<InspectImageOptions>).await {
             Ok(_) => return Ok(()),
             Err(e) if has_status(&e, 404) => {}
             Err(e) => return Err(failed(image, reason(&e))),

@@ -14,8 +14,8 @@ use bollard::{
     Docker,
     models::{ContainerCreateBody, HostConfig, ImageInspect},
     query_parameters::{
-        CreateContainerOptions, EventsOptions, ImportImageOptions, ListImagesOptions, RemoveImageOptions,
-        TagImageOptions,
+        CreateContainerOptions, EventsOptions, ExportImageOptions, ImportImageOptions, ListImagesOptions,
+        RemoveImageOptions, TagImageOptions,
     },
 };
 use cluster_core::{
@@ -184,7 +184,8 @@ impl KeptImages {
     ) -> Result<impl Stream<Item = Result<Vec<u8>, Text>> + Send + use<>, Error> {
         self.tag(image).await?.ok_or_else(|| Error::ImageNotCopied(image.name.clone()))?;
         let reference = self.reference(image);
-        let parts = self.docker.with_timeout(ARCHIVE_WITHIN).export_image(&reference);
+        let parts =
+            self.docker.with_timeout(ARCHIVE_WITHIN).export_image(&reference, None::<ExportImageOptions>);
         Ok(parts.map(|part| part.map(Vec::from).map_err(|error| reason(&error))))
     }
 

@@ -9,7 +9,10 @@ use crate::{
     project::{SERVICE_LABEL, images, networks},
     settings::Settings,
 };
-use bollard::{Docker, query_parameters::ImportImageOptions};
+use bollard::{
+    Docker,
+    query_parameters::{ExportImagesOptions, ImportImageOptions},
+};
 use cluster_core::ledger::{DockerSpec, PinnedImage, Pull};
 use futures::{TryStreamExt as _, stream};
 use holdfast_compose::networks::Network;
@@ -80,7 +83,7 @@ impl Supplies {
             about_store.iter().flatten().any(|text| text.starts_with("io.containerd."));
         let ids = Vec::from_iter(BTreeSet::from_iter(self.images.iter().map(|(_, id)| id.as_str())));
         let mut file = File::create(archive)?;
-        let mut parts = std::pin::pin!(docker.export_images(&ids));
+        let mut parts = std::pin::pin!(docker.export_images(&ids, None::<ExportImagesOptions>));
         while let Some(part) = parts.try_next().await? {
             file.write_all(&part)?;
         }

@@ -193,8 +193,8 @@ fn checksum(content: &Content) -> u64 {
         u64::from(content.revoked),
     ];
     let mut bytes = [0; 48];
-    for (chunk, word) in bytes.chunks_exact_mut(8).zip(words) {
-        chunk.copy_from_slice(&word.to_le_bytes());
+    for (chunk, word) in bytes.as_chunks_mut().0.iter_mut().zip(words) {
+        *chunk = word.to_le_bytes();
     }
     u64::from(crc32c::crc32c(&bytes))
 }

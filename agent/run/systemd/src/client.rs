@@ -39,7 +39,6 @@ const CHECK_WHILE_STOPPED_EVERY: Duration = Duration::from_millis(250);
 
 /// Runs the unit that the environment variable `HOLDFAST_DRIVER` names. Returns the exit code of its main process, 128
 /// and the number of the signal that ended it, or 1.
-#[must_use]
 pub fn run() -> ExitCode {
     let code = Settings::from_environment().and_then(|settings| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

@@ -137,7 +137,6 @@ fn path(dir: &Path, unit: &str) -> PathBuf {
 
 /// `holdfast unit-may-start UNIT [CODE]`, which systemd runs before it starts the unit. `code` is the exit code of a
 /// refusal. systemd then skips the start, and doesn't count the unit as failed.
-#[must_use]
 pub fn may_start(unit: &str, code: Option<&str>) -> ExitCode {
     let judged = unit_name::check(unit).map_err(|error| error.to_string()).and_then(|()| {
         sandbox::leave()

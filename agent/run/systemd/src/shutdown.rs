@@ -79,7 +79,6 @@ fn text(exe: &Path, agent: &str, limit: u64) -> String {
 }
 
 /// `holdfast stop-for-shutdown UNIT`, which systemd runs at a shutdown: ends the agent, and waits for its end.
-#[must_use]
 pub fn stop_for_shutdown(agent: &str) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let stopped = runtime

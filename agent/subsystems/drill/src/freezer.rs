@@ -82,7 +82,6 @@ pub async fn freeze(exe: &Path, order: &FreezeOrder) -> io::Result<()> {
 }
 
 /// Runs the process.
-#[must_use]
 pub fn main(argument: &str) -> ExitCode {
     match run(argument) {
         Ok(()) => ExitCode::SUCCESS,

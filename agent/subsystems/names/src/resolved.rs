@@ -53,7 +53,6 @@ pub fn has_started() -> bool {
     [SOCKET, SERVER_LIST].iter().any(|file| Path::new(DIRECTORY).join(file).exists())
 }
 
-#[must_use]
 pub fn remove_main() -> ExitCode {
     let Err(error) = link::remove() else { return ExitCode::SUCCESS };
     eprintln!("holdfast: can't remove the interface {}: {error}", link::NAME);

@@ -35,7 +35,7 @@ impl Teller {
             let pause = match tells {
                 Some(leader) => match self.tell(leader, &observation).await {
                     true => {
-                        told = Some(leader).filter(|_| !observation.is_empty());
+                        told = (!observation.is_empty()).then_some(leader);
                         REPEAT_EVERY
                     }
                     false => TRY_AGAIN,

@@ -26,7 +26,6 @@ pub const INIT_COMMAND: &str = "rehearsal-init";
 pub const INSIDE_COMMAND: &str = "rehearsal-inside";
 
 /// Must be called before any thread exists.
-#[must_use]
 pub fn main(command: &str) -> ExitCode {
     match command {
         INIT_COMMAND => sandbox::main(),

@@ -250,7 +250,7 @@ fn table(all: &[Measured], count: usize) -> String {
             m.cost.received_bytes
         );
     }
-    for pair in all.chunks_exact(2) {
+    for pair in all.as_chunks::<2>().0 {
         let ratio = |figure: Figure| pair[1].median(figure) / pair[0].median(figure);
         let (suspects, first, all) = (ratio(|n| n.suspected), ratio(|n| n.first), ratio(|n| n.all));
         text += &format!(

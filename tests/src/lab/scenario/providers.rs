@@ -251,7 +251,7 @@ impl ProviderSet {
         let late = |message: &Received| {
             let from = if message.text("status") == "firing" { "starts_at" } else { "ends_at" };
             let at: jiff::Timestamp = message.text(from).parse().ok()?;
-            message.at.duration_since(at.into()).ok()
+            message.at.duration_since(at.try_into().ok()?).ok()
         };
         let slowest = all.iter().filter_map(late).max();
         run.check(slowest.is_some(), || format!("{HEALTHY} got no message"));

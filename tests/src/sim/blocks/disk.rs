@@ -158,7 +158,7 @@ impl Disk {
             progress.fails_at =
                 rng.percent(SIDE_FAILURES_PERCENT).then(|| rng.below(side::SYNC_OF_MARKS + 1));
             progress.skips = match *handling {
-                Handling::SkipsStep(step) => Some(step).filter(|_| progress.fails_at.is_none()),
+                Handling::SkipsStep(step) => progress.fails_at.is_none().then_some(step),
                 Handling::FailsWithoutSync => progress.fails_at.map(|step| step + 2),
                 Handling::Correct | Handling::Skipped | Handling::Passable => None,
             };

@@ -2,7 +2,7 @@
 //! a torn prefix or nothing, as a seed decides. With `swallow_syncs` the disk ignores syncs, as if the program had
 //! forgotten them.
 
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 use std::{
     io,
     sync::{
@@ -67,20 +67,20 @@ impl DiskDouble {
         Self { platter: Arc::new(Mutex::new(platter)), ..Self::default() }
     }
 
-    fn step(&self, platter: &mut Platter) -> io::Result<()> {
+    fn step(&self, platter: &mut Platter) -> Result<(), BackendError> {
         let count = self.writes.fetch_add(1, Ordering::SeqCst);
         let at = self.lose_power_at.load(Ordering::SeqCst);
         platter.power_lost |= at != 0 && count >= at;
-        if platter.power_lost { Err(io::Error::other("the power is gone")) } else { Ok(()) }
+        if platter.power_lost { Err(io::Error::other("the power is gone").into()) } else { Ok(()) }
     }
 }
 
 impl StorageBackend for DiskDouble {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.platter.lock().unwrap().seen.len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let platter = self.platter.lock().unwrap();
         let from = offset as usize;
         let bytes = platter.seen.get(from..from + out.len());
@@ -88,7 +88,7 @@ impl StorageBackend for DiskDouble {
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let mut platter = self.platter.lock().unwrap();
         self.step(&mut platter)?;
         platter.seen.resize(len as usize, 0);
@@ -96,7 +96,7 @@ impl StorageBackend for DiskDouble {
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let mut platter = self.platter.lock().unwrap();
         self.step(&mut platter)?;
         if !self.swallow_syncs.load(Ordering::SeqCst) {
@@ -106,7 +106,7 @@ impl StorageBackend for DiskDouble {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let mut platter = self.platter.lock().unwrap();
         // The write during which the power fails may still reach the disk.
         overwrite(&mut platter.seen, offset as usize, data);

@@ -38,7 +38,6 @@ struct Watch {
     ended: bool,
 }
 
-#[must_use]
 pub fn stream(backend: &Arc<Backend>, request: &v1::WatchEventsRequest) -> BoxStream<'static, Item> {
     let watch = Watch {
         backend: Arc::clone(backend),

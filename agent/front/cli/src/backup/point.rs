@@ -56,7 +56,10 @@ pub fn parse(text: &str, now: Timestamp) -> Result<Option<Timestamp>, NotATime> 
 
 fn before(now: Timestamp, span: &str) -> Result<Timestamp, NotATime> {
     let span: jiff::Span = span.parse().map_err(|_| NotATime::Shape)?;
-    now.to_zoned(TimeZone::UTC).checked_sub(span).map(|time| time.timestamp()).map_err(|_| NotATime::Shape)
+    now.to_zoned_datetime(TimeZone::UTC)
+        .checked_sub(span)
+        .map(|time| time.timestamp())
+        .map_err(|_| NotATime::Shape)
 }
 
 /// Rewrites a time that names its month, as `date` prints it in any order.

@@ -172,7 +172,7 @@ impl Screen {
 
     /// Opens the page, or closes it if it is open.
     fn open(&mut self, page: Page) {
-        self.page = Some(page).filter(|_| self.page != Some(page));
+        self.page = (self.page != Some(page)).then_some(page);
         self.page_scrolled.0 = 0;
     }
 

@@ -44,7 +44,7 @@ pub async fn stream(State(agent): State<Agent>, visitor: Visitor) -> Response {
     let events = stream::unfold((changes, agent, visitor), |(mut changes, agent, visitor)| async move {
         let event = changes.next().await?;
         // The page then asks again, and learns that its session has ended.
-        let event = Some(event).filter(|_| !visitor.has_lost_session(&agent))?;
+        let event = (!visitor.has_lost_session(&agent)).then_some(event)?;
         Some((Ok::<_, Infallible>(Event::default().data(event)), (changes, agent, visitor)))
     });
     // nginx would otherwise hold events back until it has many.

@@ -73,7 +73,7 @@ impl<'a> Line<'a> {
             && (outer.level.is_none() || rest == "@cee:");
         let is_service = rest.strip_suffix('|').is_some_and(|name| !name.trim_end().contains(' '));
         let is_prefix = is_service || outer.time.is_some() && (rest.is_empty() || is_tag);
-        Some(structured::parse(Some(json).filter(|_| is_prefix)?)?.within(outer))
+        Some(structured::parse(is_prefix.then_some(json)?)?.within(outer))
     }
 
     /// Adds what the header of another program says. Its time is more reliable if it has a time zone.

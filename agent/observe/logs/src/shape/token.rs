@@ -23,14 +23,11 @@ pub(crate) fn hash_word(word: &[u8]) -> u64 {
         _ => word,
     };
     let mut hash = 0x2545_f491_4f6c_dd1d ^ word.len() as u64;
-    let mut chunks = word.chunks_exact(8);
-    for chunk in &mut chunks {
-        let chunk = u64::from_le_bytes([
-            chunk[0], chunk[1], chunk[2], chunk[3], chunk[4], chunk[5], chunk[6], chunk[7],
-        ]);
-        hash = fold(hash ^ chunk, 0xa076_1d64_78bd_642f);
+    let (chunks, rest) = word.as_chunks();
+    for &chunk in chunks {
+        hash = fold(hash ^ u64::from_le_bytes(chunk), 0xa076_1d64_78bd_642f);
     }
-    let last = chunks.remainder().iter().fold(0, |last, &c| last << 8 | u64::from(c));
+    let last = rest.iter().fold(0, |last, &c| last << 8 | u64::from(c));
     fold(hash ^ last, 0xe703_7ed1_a0b4_28db)
 }
 

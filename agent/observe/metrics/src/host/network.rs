@@ -75,7 +75,7 @@ impl Source for Network {
             } else {
                 self.devices.iter().any(|device| device == name)
             };
-            let Some(columns) = Some(columns).filter(|_| is_measured).and_then(parse) else { continue };
+            let Some(columns) = is_measured.then_some(columns).and_then(parse) else { continue };
             let new = || Interface::new(self.class.join(name));
             let Some((name, interface)) = self.interfaces.get(name, new) else { continue };
             let sum = |[received, sent]: [usize; 2]| columns[received].wrapping_add(columns[sent]);

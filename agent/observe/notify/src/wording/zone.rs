@@ -3,7 +3,7 @@
 use crate::text;
 use cluster_core::time::WallTime;
 use jiff::{
-    Timestamp, Zoned,
+    Timestamp, ZonedDateTime,
     tz::{TimeZone, TimeZoneDatabase},
 };
 
@@ -44,10 +44,10 @@ impl Zone {
         }
     }
 
-    fn zoned(&self, time: WallTime) -> Zoned {
+    fn zoned(&self, time: WallTime) -> ZonedDateTime {
         let ms = i64::try_from(time.0).unwrap_or(i64::MAX);
         let timestamp = Timestamp::from_millisecond(ms).unwrap_or(Timestamp::MAX);
-        timestamp.to_zoned(self.0.clone().unwrap_or(TimeZone::UTC))
+        timestamp.to_zoned_datetime(self.0.clone().unwrap_or(TimeZone::UTC))
     }
 }
 

@@ -30,12 +30,12 @@ impl Acl {
     }
 
     pub fn ids(&self) -> impl Iterator<Item = Id> {
-        self.bytes[HEADER_BYTES..].chunks_exact(RULE_BYTES).filter_map(id_of)
+        self.bytes[HEADER_BYTES..].as_chunks().0.iter().filter_map(id_of)
     }
 
     /// Writes the list with other numbers.
     pub fn renumber(mut self, path: &Path, new_number: impl Fn(Id) -> u32) -> io::Result<()> {
-        for rule in self.bytes[HEADER_BYTES..].chunks_exact_mut(RULE_BYTES) {
+        for rule in self.bytes[HEADER_BYTES..].as_chunks_mut().0 {
             if let Some(id) = id_of(rule) {
                 rule[ID_OFFSET..].copy_from_slice(&new_number(id).to_le_bytes());
             }
@@ -44,7 +44,7 @@ impl Acl {
     }
 }
 
-fn id_of(rule: &[u8]) -> Option<Id> {
+fn id_of(rule: &[u8; RULE_BYTES]) -> Option<Id> {
     let kind = match u16::from_le_bytes(*rule.first_chunk()?) {
         USER_TAG => Kind::User,
         GROUP_TAG => Kind::Group,

@@ -202,7 +202,7 @@ fn bind(kind: SocketType) -> io::Result<OwnedFd> {
 fn set_loopback_up(socket: &OwnedFd) -> io::Result<()> {
     // SAFETY: all fields are numbers or pointers.
     let mut request: libc::ifreq = unsafe { mem::zeroed() };
-    request.ifr_name[..2].copy_from_slice(&[b'l', b'o'].map(|byte| libc::c_char::from_ne_bytes([byte])));
+    request.ifr_name[..2].copy_from_slice(&b"lo".map(|byte| libc::c_char::from_ne_bytes([byte])));
     request.ifr_ifru.ifru_flags = libc::IFF_UP as libc::c_short;
     // SAFETY: the request has the structure that this call reads, and lives through it.
     let done = unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCSIFFLAGS as _, &raw const request) };

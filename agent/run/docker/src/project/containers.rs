@@ -123,7 +123,7 @@ impl Containers {
         let result = start.await;
         let is_missing = result.as_ref().is_err_and(|error| has_status(error, 404));
         let launch = match result {
-            Ok(()) => Launch::Started,
+            Ok(_) => Launch::Started,
             Err(error @ EngineError::DockerResponseServerError { .. }) => Launch::Refused(reason(&error)),
             Err(_) => Launch::EngineAway,
         };

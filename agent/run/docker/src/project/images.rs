@@ -5,7 +5,7 @@ use crate::{
     image, kept,
     settings::Settings,
 };
-use bollard::{Docker, models::ImageInspect};
+use bollard::{Docker, models::ImageInspect, query_parameters::InspectImageOptions};
 use cluster_core::ledger::{PinnedImage, Pull};
 use holdfast_compose::{checksum, plan::LocalImage};
 use serde_json::json;
@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 /// `None` if the engine has no image with this name, digest or id.
 pub async fn inspect(docker: &Docker, reference: &str) -> Result<Option<ImageInspect>, Error> {
-    match docker.inspect_image(reference).await {
+    match docker.inspect_image(reference, None::<InspectImageOptions>).await {
         Err(error) if has_status(&error, 404) => Ok(None),
         found => Ok(Some(found?)),
     }

@@ -78,7 +78,6 @@ impl AsRef<Settings> for ProjectSettings {
 }
 
 /// Does what may take long before the start: pulls the images, and makes the first pass of an adoption.
-#[must_use]
 pub fn prepare() -> ExitCode {
     process(async |settings: &ProjectSettings, docker, terminate| {
         let work = async { Provider::new(settings, docker)?.prepare().await };
@@ -90,7 +89,6 @@ pub fn prepare() -> ExitCode {
 }
 
 /// Runs the project of the settings in `HOLDFAST_DRIVER` until SIGTERM, or until the supervisor gives it up.
-#[must_use]
 pub fn run() -> ExitCode {
     process(async |settings: &ProjectSettings, docker, terminate| {
         let provider = Provider::new(settings, docker)?;

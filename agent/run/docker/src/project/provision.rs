@@ -12,7 +12,7 @@ use crate::{
 use bollard::{
     Docker,
     models::{ContainerCreateBody, HostConfig, Mount, MountType, VolumeCreateRequest},
-    query_parameters::{CreateContainerOptions, RemoveVolumeOptions},
+    query_parameters::{CreateContainerOptions, InspectImageOptions, RemoveVolumeOptions},
 };
 use cluster_core::{ledger::PinnedImage, text::ToText as _};
 use holdfast_common::mounts::volume::SpaceRequests;
@@ -342,8 +342,8 @@ impl Provider {
     async fn seed(&self, seed: Seed) -> Result<(), Error> {
         let Err(error) = self.try_seed(seed.clone()).await else { return Ok(()) };
         let Some(volume) = SpaceRequests::of_mount(&self.site.data) else { return Err(error) };
-        let bytes =
-            self.docker().inspect_image(&seed.image_id).await?.size.unwrap_or_default().unsigned_abs();
+        let image = self.docker().inspect_image(&seed.image_id, None::<InspectImageOptions>).await?;
+        let bytes = image.size.unwrap_or_default().unsigned_abs();
         let directory = seed.directory.clone();
         let is_untouched = self.with_storage(move |storage| {
             volume.make_room(storage.root(), bytes);

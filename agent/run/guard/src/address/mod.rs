@@ -50,7 +50,6 @@ const CONFIRMED_FOR: Duration = Duration::from_millis(2_500);
 const SLEEP_MAX: Duration = Duration::from_secs(1);
 
 /// Runs the holder until it ends.
-#[must_use]
 pub fn main(guards: &Path) -> ExitCode {
     Holder::new(guards).map(Holder::run).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
 }

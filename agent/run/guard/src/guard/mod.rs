@@ -76,7 +76,6 @@ const LAST_LINES: usize = 10;
 const LAST_LINE_BYTES: usize = 200;
 
 /// Runs the guard of the instance that `state_file` describes. Must be called before any thread exists.
-#[must_use]
 pub fn main(state_file: &Path) -> ExitCode {
     private_files::begin();
     let result = if handover::is_in_progress() {

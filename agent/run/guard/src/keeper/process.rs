@@ -28,7 +28,6 @@ use std::{
 };
 
 /// Runs the keeper until it ends. Must be called before any thread exists.
-#[must_use]
 pub fn main(arguments: &[OsString]) -> ExitCode {
     private_files::begin();
     match run(arguments) {

@@ -36,7 +36,7 @@ impl Entry {
         [self.offset, self.previous.0, self.at.0].into_iter().flat_map(u64::to_le_bytes)
     }
 
-    fn decode(bytes: &[u8]) -> Self {
+    fn decode(bytes: &[u8; ENTRY_BYTES]) -> Self {
         let number = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
         Self { offset: number(0), previous: WallTime(number(8)), at: WallTime(number(16)) }
     }
@@ -50,7 +50,7 @@ pub fn wall_time(time: SystemTime) -> WallTime {
 /// The entries for the output before `end`, oldest first. None if the file can't be read.
 pub fn read(dir: &Path, end: u64) -> Vec<Entry> {
     let bytes = fs::read(dir.join(FILE)).unwrap_or_default();
-    let entries = bytes.chunks_exact(ENTRY_BYTES).map(Entry::decode);
+    let entries = bytes.as_chunks().0.iter().map(Entry::decode);
     // A crash of the host may leave zeros, and entries of output that it has lost.
     entries.filter(|entry| entry.at != WallTime::default() && entry.offset < end).collect()
 }

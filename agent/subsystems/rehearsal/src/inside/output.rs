@@ -49,7 +49,7 @@ impl LogFiles {
             file.seek(SeekFrom::Start(from))
                 .and_then(|_| file.take(READ_BYTES).read_to_end(&mut bytes))
                 .ok()?;
-            Some(lines_of(&bytes)).filter(|_| !bytes.contains(&0))
+            (!bytes.contains(&0)).then(|| lines_of(&bytes))
         };
         Self::measure().0.into_iter().filter_map(added).flatten().filter(|line| is_error(line)).collect()
     }

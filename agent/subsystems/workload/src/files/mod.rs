@@ -136,7 +136,7 @@ impl Installation {
             FileSource::Download { sha256, .. } => Content::Download(sha256.clone()),
         };
         let is_secret = matches!(content, Content::Secret(_));
-        let process = Some(&self.spec.exec).filter(|_| self.spec.driver.capabilities().runs_host_command);
+        let process = self.spec.driver.capabilities().runs_host_command.then_some(&self.spec.exec);
         let reader = process.filter(|_| is_secret).and_then(|exec| exec.user.clone());
         let is_program = process.and_then(|exec| exec.command.first()).is_some_and(|program| program == path);
         let executable = is_program.then_some(if is_secret { 0o700 } else { 0o755 });

@@ -147,11 +147,11 @@ fn agree(lab: &Lab, command: &[&str]) -> Result<(), LabError> {
     wait_until(&format!("all hosts to print the same {}", command.join(" ")), Duration::from_secs(10), || {
         let ask = |host| lab.ask(host, &arguments).map_err(|e| e.to_string());
         let first = ask(0)?;
-        for host in 1..lab.hosts.len() {
-            let other = ask(host)?;
+        for (index, host) in lab.hosts.iter().enumerate().skip(1) {
+            let other = ask(index)?;
             if other != first {
                 let differ = first.lines().zip(other.lines()).find(|(one, two)| one != two);
-                return Err(format!("{} differs: {differ:?}", lab.hosts[host].name));
+                return Err(format!("{} differs: {differ:?}", host.name));
             }
         }
         Ok(())

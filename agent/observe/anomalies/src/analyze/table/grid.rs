@@ -8,7 +8,7 @@ const SAMPLE_BYTES: usize = 1 << 18;
 /// Only the first cells of a row are searched for a time and a number.
 pub(super) const SEARCHED_CELLS: usize = 256;
 /// A comma can also be a decimal one, so it comes last.
-pub(super) const SEPARATORS: [u8; 4] = [b'\t', b';', b'|', b','];
+pub(super) const SEPARATORS: [u8; 4] = *b"\t;|,";
 
 /// The rows that have content. The cells stand one after the other in one text.
 #[derive(Debug, Default)]

@@ -179,7 +179,6 @@ pub fn kill_command(cgroup: &str, command: u32) {
 }
 
 /// Must be called before any thread exists.
-#[must_use]
 pub fn main() -> ExitCode {
     // SAFETY: a static string.
     unsafe { libc::prctl(libc::PR_SET_NAME, c"holdfast-check".as_ptr()) };
