@@ -157,6 +157,8 @@ async fn another_leader_finishes_a_change() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_waits_until_the_previous_one_is_committed() {
     let cluster = Cluster::three(patient, 0).await;
+    // A leader that hasn't committed anything wouldn't begin the first change.
+    cluster.write(1).await;
     let (leader, config) = cluster.config().await;
     for follower in nodes(1..=3).into_iter().filter(|node| *node != leader) {
         cluster.cut(follower);
