@@ -381,7 +381,8 @@ pub fn binary() -> Result<PathBuf, LabError> {
         return Ok(path.into());
     }
     let own = std::env::current_exe().map_err(LabError::io("find this program"))?;
-    let beside = own.ancestors().skip(1).take(2).map(|d| d.join("holdfast")).find(|p| p.is_file());
+    // The agent is in `target/PROFILE`, and a test program in `build/PACKAGE/HASH/out` below that.
+    let beside = own.ancestors().skip(1).take(5).map(|d| d.join("holdfast")).find(|p| p.is_file());
     beside.ok_or_else(|| {
         LabError::Failed(format!(
             "no holdfast beside {}: run `cargo build -p holdfast`, or set HOLDFAST_BIN",
