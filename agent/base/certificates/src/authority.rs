@@ -21,6 +21,8 @@ use std::{
     time::Duration,
 };
 
+/// Of all keys. Hosts send their public keys without naming it, so it can't change.
+const ALGORITHM: &SignatureAlgorithm = &rcgen::PKCS_ECDSA_P256_SHA256;
 /// How long an authority's own certificate is valid.
 const AUTHORITY_LASTS: Duration = Duration::from_secs(20 * 365 * 24 * 3_600);
 /// The same for that of a database's server.
@@ -65,7 +67,7 @@ pub struct Order {
 
 impl Authority {
     pub fn generate(cluster: &str, now: WallTime) -> Result<Self, AuthorityError> {
-        let key = KeyPair::generate().map_err(signing)?;
+        let key = KeyPair::generate_for(ALGORITHM).map_err(signing)?;
         let mut params = CertificateParams::default();
         let number: u32 = rand::random();
         params.distinguished_name = common_name(&format!("Holdfast {cluster} {number:08x}"));
@@ -208,13 +210,13 @@ fn server_params(names: &[String], now: WallTime) -> Result<CertificateParams, A
 
 /// A private key and its certificate in PEM, for a database's server in a cluster whose authority can't sign.
 pub fn self_signed_server(names: &[String], now: WallTime) -> Result<String, AuthorityError> {
-    let key = KeyPair::generate().map_err(signing)?;
+    let key = KeyPair::generate_for(ALGORITHM).map_err(signing)?;
     Ok(key.serialize_pem() + &server_params(names, now)?.self_signed(&key).map_err(signing)?.pem())
 }
 
 /// A new key pair for a certificate: the private key in PEM, and the public key for [`Order`].
 pub fn new_key() -> Result<(String, Vec<u8>), AuthorityError> {
-    let key = KeyPair::generate().map_err(signing)?;
+    let key = KeyPair::generate_for(ALGORITHM).map_err(signing)?;
     Ok((key.serialize_pem(), key.public_key_raw().to_vec()))
 }
 
@@ -257,7 +259,7 @@ impl PublicKeyData for PublicKey {
     }
 
     fn algorithm(&self) -> &'static SignatureAlgorithm {
-        &rcgen::PKCS_ECDSA_P256_SHA256
+        ALGORITHM
     }
 }
 
