@@ -60,7 +60,7 @@ impl Http {
         };
         let mut request = client.post(self.url.clone()).timeout(self.timeout).body(body);
         for (name, value) in &self.headers {
-            request = request.header(name, value);
+            request = request.header(name, value.as_bytes());
         }
         let failed = |cause: reqwest::Error| {
             let why = if cause.is_timeout() {

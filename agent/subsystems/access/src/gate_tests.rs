@@ -53,7 +53,7 @@ fn ask(gate: &AccessGate, proof: &Proof, path: &str, headers: &[(&str, &str)]) -
     let origin = Origin { connection: 1, address: None, proof: proof.clone() };
     let mut request = Request::builder().uri(path);
     for (key, value) in headers {
-        request = request.header(*key, *value);
+        request = request.header(*key, value.as_bytes());
     }
     let mut request = request.body(Body::empty()).unwrap();
     gate.admit(&origin, &mut request)?;

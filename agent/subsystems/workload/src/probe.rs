@@ -51,7 +51,8 @@ impl CheckProber {
 
     async fn http(&self, url: &str, host: Option<&str>, contains: Option<&str>) -> Result<Text, Text> {
         let client = self.http.as_ref().map_err(Clone::clone)?;
-        let request = host.into_iter().fold(client.get(url), |request, host| request.header("host", host));
+        let request =
+            host.into_iter().fold(client.get(url), |request, host| request.header("host", host.as_bytes()));
         let answer = request.send().await;
         let mut answer = answer.map_err(|error| root_cause(&error.without_url()))?;
         let code = answer.status();

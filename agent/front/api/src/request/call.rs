@@ -115,7 +115,8 @@ impl Call {
         ];
         for (key, value) in sender.into_iter().chain(proofs.into_iter().flatten()) {
             // A name that isn't valid in a header is left out. The next agent then uses the name of this agent.
-            if let Ok(value) = value.parse() {
+            // Only bytes may have other letters than ASCII.
+            if let Ok(value) = value.as_bytes().try_into() {
                 metadata.insert(key, value);
             }
         }
@@ -172,6 +173,15 @@ mod tests {
         for wrong in ["", "af", "order-17", "00000000000000af "] {
             assert!(check(wrong).unwrap_err().contains(REQUEST_METADATA), "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_forwarded_request_keeps_an_actor_with_any_letters() {
+        let sender = Sender::agent(NodeId(1), "张三");
+        let deadline = Instant::now() + Duration::from_secs(2);
+        let call = Call { request: RequestId(5), content: 0, hops: 0, deadline, sender, cluster: None };
+        let request = call.forward_request(());
+        assert_eq!(request.metadata().get(ACTOR_METADATA).unwrap().as_encoded_bytes(), "张三".as_bytes());
     }
 
     #[test]

@@ -187,7 +187,7 @@ impl Api {
     fn mark_stale<A>(&self, answer: A) -> Response<A> {
         let (mut response, me) = (Response::new(answer), &self.backend.identity);
         // A name that isn't valid in a header is replaced by the id.
-        if let Ok(name) = me.name.parse().or_else(|_| me.node.to_string().parse()) {
+        if let Ok(name) = me.name.as_bytes().try_into().or_else(|_| me.node.to_string().parse()) {
             response.metadata_mut().insert(STALE_METADATA, name);
         }
         response

@@ -84,7 +84,8 @@ struct Headers {
 
 impl Headers {
     fn new(token: Option<&str>) -> Self {
-        let authorization = token.and_then(|token| format!("Bearer {}", token.trim()).parse().ok());
+        let authorization =
+            token.and_then(|token| format!("Bearer {}", token.trim()).as_bytes().try_into().ok());
         Self { authorization, request_id: None }
     }
 }

@@ -101,7 +101,10 @@ pub fn see_other(to: &str, cookie: Option<&str>) -> Response {
     let is_here = to.starts_with('/')
         && !to.starts_with("//")
         && !to.contains(|letter: char| letter == '\\' || letter.is_control());
-    let to = HeaderValue::from_str(to).ok().filter(|_| is_here).unwrap_or(HeaderValue::from_static("/"));
+    let to = HeaderValue::from_bytes(to.as_bytes())
+        .ok()
+        .filter(|_| is_here)
+        .unwrap_or(HeaderValue::from_static("/"));
     let mut response = (StatusCode::SEE_OTHER, [(LOCATION, to)]).into_response();
     if let Some(cookie) = cookie.and_then(|cookie| HeaderValue::from_str(cookie).ok()) {
         response.headers_mut().insert(SET_COOKIE, cookie);
@@ -117,13 +120,14 @@ mod tests {
     fn redirects_stay_on_this_site() {
         for (to, location) in [
             ("/nodes?q=a", "/nodes?q=a"),
+            ("/nodes?q=北京", "/nodes?q=北京"),
             ("//evil.example", "/"),
             ("/\\evil.example", "/"),
             ("/\t/evil.example", "/"),
             ("https://evil.example", "/"),
             ("/a\r\nset-cookie: x", "/"),
         ] {
-            assert_eq!(see_other(to, None).headers()[LOCATION], location, "{to}");
+            assert_eq!(see_other(to, None).headers()[LOCATION].as_bytes(), location.as_bytes(), "{to}");
         }
     }
 }

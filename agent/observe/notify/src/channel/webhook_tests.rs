@@ -33,7 +33,7 @@ async fn receiver(status: u16) -> (SocketAddr, Received) {
 }
 
 async fn post_to(url: &str, secret: Option<SecretValue>) -> Result<String, SendError> {
-    let headers = BTreeMap::from([("x-team".to_owned(), "ops".to_owned())]);
+    let headers = BTreeMap::from([("x-team".to_owned(), "运维".to_owned())]);
     let config = Config { url: url.to_owned(), secret, headers, ca: None };
     let request = post(&config, "c-17-firing", r#"{"id":"17"}"#.to_owned(), holdfast_common::clock::wall())?;
     let sent = http::exchange(&request, None, http::classify);
@@ -60,7 +60,7 @@ async fn a_receiver_can_verify_what_it_gets() {
     let (headers, body) = &received[0];
     Webhook::new(SECRET).unwrap().verify(body, headers).unwrap();
     assert_eq!(headers["content-type"], "application/json");
-    assert_eq!(headers["x-team"], "ops");
+    assert_eq!(headers["x-team"].as_bytes(), "运维".as_bytes());
     assert_eq!(headers[HEADER_WEBHOOK_ID], "c-17-firing");
     assert_eq!(received[1].0[HEADER_WEBHOOK_ID], headers[HEADER_WEBHOOK_ID], "a repeat keeps its id");
 }

@@ -254,7 +254,8 @@ pub async fn send(request: &Request, ca: Option<&str>) -> Result<Answer, SendErr
     let client = client(&url, ca, proxy).await?;
     let mut prepared = client.request(request.method.clone(), url).body(request.body.clone());
     for (name, value) in &request.headers {
-        prepared = prepared.header(name, value);
+        // Only bytes may have other letters than ASCII.
+        prepared = prepared.header(name, value.as_bytes());
     }
     let mut response = prepared.send().await.map_err(|cause| {
         let retry = !cause.is_builder();
