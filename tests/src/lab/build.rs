@@ -12,7 +12,7 @@ pub fn agent() -> Result<(), String> {
         return Ok(());
     }
     eprintln!("lab: building the agent first, which may take minutes");
-    cargo(Path::new(env!("CARGO_MANIFEST_DIR")), None)
+    run(&mut build_in(Path::new(env!("CARGO_MANIFEST_DIR"))))
 }
 
 /// The agent of an older commit, built once below `target/lab`. `from` can also be the path of an existing binary.
@@ -36,7 +36,9 @@ pub fn older(from: &str) -> Result<PathBuf, String> {
     // An interrupted build may have left a worktree.
     let _none = git(&root, &["worktree", "remove", "--force", &path]);
     git(&root, &["worktree", "add", "--force", "--detach", &path, &commit])?;
-    let built = cargo(&tree, Some(&target));
+    // A newer compiler may have lints that the commit denies and violates.
+    let without_lints = ["--config", "build.rustflags=['--cap-lints=allow']"];
+    let built = run(build_in(&tree).args(without_lints).env("CARGO_TARGET_DIR", &target));
     git(&root, &["worktree", "remove", "--force", &path])?;
     built?;
     // Early releases have no `holdfast-guard`. The agent comes last, because it marks the directory as complete.
@@ -50,15 +52,16 @@ pub fn older(from: &str) -> Result<PathBuf, String> {
     Ok(binary)
 }
 
-fn cargo(directory: &Path, target: Option<&Path>) -> Result<(), String> {
+fn build_in(directory: &Path) -> Command {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args(["build", "-q", "-p", "holdfast"]).current_dir(directory);
     if !cfg!(debug_assertions) {
         cargo.arg("--release");
     }
-    if let Some(target) = target {
-        cargo.env("CARGO_TARGET_DIR", target);
-    }
+    cargo
+}
+
+fn run(cargo: &mut Command) -> Result<(), String> {
     match cargo.status() {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(format!("building holdfast failed: {status}")),
