@@ -5,10 +5,13 @@
 
 use super::{measured, re2};
 use cel::{
-    Context, ExecutionError, IdedExpr, Value,
+    Context, Env, ExecutionError, IdedExpr, Value,
     common::ast::{CallExpr, EntryExpr, Expr, ListExpr, LiteralValue, SelectExpr, operators},
 };
-use std::collections::BTreeSet;
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, LazyLock},
+};
 
 const LABELS: &str = "labels";
 const SEVERITY: &str = "severity";
@@ -60,11 +63,13 @@ pub struct Comparisons {
 
 /// A context without variables, in which rewritten trees can be evaluated.
 pub(super) fn context() -> Context<'static, 'static> {
+    // Declaring the standard functions takes much longer than evaluating a condition.
+    static STANDARD: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()));
     let ordered = |value: Value| match value {
         Value::Float(number) if number.is_nan() => Err(ExecutionError::function_error(ORDERED, "NaN")),
         value => Ok(value),
     };
-    let mut context = Context::default();
+    let mut context = Context::with_env(Arc::clone(&STANDARD));
     context.add_function(ORDERED, ordered).expect("CEL has no function of this name");
     context
 }
