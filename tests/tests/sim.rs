@@ -45,8 +45,14 @@ fn assert_promises_kept(seeds: core::ops::Range<u64>) {
 }
 
 #[test]
-fn twenty_seeds_keep_every_promise() {
-    assert_promises_kept(1..21);
+fn five_seeds_keep_every_promise() {
+    assert_promises_kept(1..6);
+}
+
+#[test]
+#[ignore = "takes long: run `.ci/run`, or add `-- --ignored`"]
+fn fifteen_more_seeds_keep_every_promise() {
+    assert_promises_kept(6..21);
 }
 
 #[test]

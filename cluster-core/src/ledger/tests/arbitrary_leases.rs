@@ -146,6 +146,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 3_000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "takes long: run `.ci/run`, or add `-- --ignored`"]
     fn no_instance_is_forgotten_and_no_singleton_is_placed_beside_one(steps in vec(step(), 1..80)) {
         let mut script = Script::with(&["n1", "n2", "n3"]);
         let mut may_run = Vec::new();

@@ -71,6 +71,7 @@ fn a_short_outage_of_a_dependency_costs_seconds() {
 }
 
 #[test]
+#[ignore = "takes long: run `.ci/run`, or add `-- --ignored`"]
 fn a_correction_during_a_try_does_not_wait_for_the_pause_of_earlier_tries() {
     let corrections: [fn(&mut Play); 2] = [
         |play| {

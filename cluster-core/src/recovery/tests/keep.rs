@@ -58,6 +58,7 @@ fn serving(spec: WorkloadSpec) -> Play {
 }
 
 #[test]
+#[ignore = "takes long: run `.ci/run`, or add `-- --ignored`"]
 fn max_unavailable_holds_when_the_check_changes() {
     for kind in [Kind::Replicas, Kind::Daemon] {
         for (command, port, most) in
