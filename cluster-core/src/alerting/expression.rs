@@ -18,6 +18,7 @@ const SEVERITY: &str = "severity";
 const MATCHES: &str = "matches";
 /// A function that returns its argument, but fails for NaN. Users can't type this name.
 const ORDERED: &str = "@ordered";
+/// The operators whose operands are passed through `ORDERED`.
 const ORDERINGS: [&str; 4] =
     [operators::LESS, operators::LESS_EQUALS, operators::GREATER, operators::GREATER_EQUALS];
 const COMPARISONS: [&str; 6] = [

@@ -21,7 +21,7 @@ use std::{
     time::Duration,
 };
 
-/// Of all keys. Hosts send their public keys without naming it, so it can't change.
+/// The algorithm of all keys. A host sends its public key without the algorithm's name, so this can't change.
 const ALGORITHM: &SignatureAlgorithm = &rcgen::PKCS_ECDSA_P256_SHA256;
 /// How long an authority's own certificate is valid.
 const AUTHORITY_LASTS: Duration = Duration::from_secs(20 * 365 * 24 * 3_600);

@@ -73,7 +73,7 @@ proptest! {
 
     #[test]
     #[ignore = "takes long: run `.ci/run`, or add `-- --ignored`"]
-fn quick_orders_open_no_failure(orders in vec((order(), 0..700_u64), 1..14)) {
+    fn quick_orders_open_no_failure(orders in vec((order(), 0..700_u64), 1..14)) {
         let mut play = Play::new(&[""; NODES as usize]);
         play.channels(&["pager"]);
         play.apply(specs(0));

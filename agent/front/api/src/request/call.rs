@@ -115,7 +115,7 @@ impl Call {
         ];
         for (key, value) in sender.into_iter().chain(proofs.into_iter().flatten()) {
             // A name that isn't valid in a header is left out. The next agent then uses the name of this agent.
-            // Only bytes may have other letters than ASCII.
+            // The conversion from a string refuses non-ASCII characters, but the one from bytes accepts them.
             if let Ok(value) = value.as_bytes().try_into() {
                 metadata.insert(key, value);
             }

@@ -254,7 +254,7 @@ pub async fn send(request: &Request, ca: Option<&str>) -> Result<Answer, SendErr
     let client = client(&url, ca, proxy).await?;
     let mut prepared = client.request(request.method.clone(), url).body(request.body.clone());
     for (name, value) in &request.headers {
-        // Only bytes may have other letters than ASCII.
+        // The conversion from a string refuses non-ASCII characters, but the one from bytes accepts them.
         prepared = prepared.header(name, value.as_bytes());
     }
     let mut response = prepared.send().await.map_err(|cause| {
