@@ -8,8 +8,8 @@ use cluster_core::time::WallTime;
 use lettre::{
     Address,
     message::{
-        Mailbox, MultiPart,
-        header::{Header, HeaderName, HeaderValue},
+        Mailbox, Mailboxes, MultiPart,
+        header::{self, Header, HeaderName, HeaderValue},
     },
 };
 use std::{
@@ -45,22 +45,26 @@ impl Header for AutoSubmitted {
 /// # Errors
 /// An address is invalid, or the mail can't be built.
 pub fn build(from: &str, to: &[String], message: &Message, now: WallTime) -> Result<Vec<u8>, String> {
-    let domain = address(from)?.domain().to_owned();
+    let from = mailbox(from)?;
+    let to = to.iter().map(|to| mailbox(to)).collect::<Result<Mailboxes, _>>()?;
+    let domain = from.email.domain().to_owned();
+    // The builder parses its addresses again, and would refuse some that `mailbox` accepts. So they are set afterwards.
+    let placeholder = mailbox("holdfast@localhost")?;
     let mut mail = lettre::Message::builder()
-        .from(mailbox(from)?)
+        .from(placeholder.clone())
+        .to(placeholder)
         .raw_header(subject(&message.words.title))
         .date(UNIX_EPOCH + Duration::from_millis(now.0))
         .message_id(Some(message_id(&message.id, &domain)))
         .header(AutoSubmitted);
-    for to in to {
-        mail = mail.to(mailbox(to)?);
-    }
     let threads = threads(message, &domain);
     if !threads.is_empty() {
         mail = mail.in_reply_to(threads[0].clone()).references(threads.join(" "));
     }
     let bodies = MultiPart::alternative_plain_html(message.words.text.clone(), message.words.html.clone());
-    let mail = mail.multipart(bodies).map_err(|cause| format!("the mail can't be written: {cause}"))?;
+    let mut mail = mail.multipart(bodies).map_err(|cause| format!("the mail can't be written: {cause}"))?;
+    mail.headers_mut().set(header::From::from(Mailboxes::from(from)));
+    mail.headers_mut().set(header::To::from(to));
     Ok(mail.formatted())
 }
 
@@ -98,5 +102,16 @@ pub fn address(text: &str) -> Result<Address, String> {
 }
 
 fn mailbox(text: &str) -> Result<Mailbox, String> {
-    text.parse().map_err(|_| format!("\"{}\" isn't a mail address", text::cut(text, 100)))
+    let mailbox = text.parse().ok().or_else(|| mailbox_with_underscores(text));
+    mailbox.ok_or_else(|| format!("\"{}\" isn't a mail address", text::cut(text, 100)))
+}
+
+/// Domains in private networks may contain `_`, which lettre refuses. It checks the address with a letter in that place.
+fn mailbox_with_underscores(text: &str) -> Option<Mailbox> {
+    let (start, rest) = text.rsplit_once('@')?;
+    let checked: Mailbox = format!("{start}@{}", rest.replace('_', "x")).parse().ok()?;
+    let domain = rest.get(..checked.email.domain().len())?;
+    let is_the_checked_domain = domain.replace('_', "x") == checked.email.domain();
+    is_the_checked_domain
+        .then(|| Mailbox::new(checked.name, Address::new_dangerous(checked.email.user(), domain)))
 }

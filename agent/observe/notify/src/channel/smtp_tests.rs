@@ -164,6 +164,24 @@ async fn mail_has_the_headers_for_filters_and_threads() {
 }
 
 #[tokio::test]
+async fn domains_may_contain_underscores() {
+    let (address, mails) = plain().start(false);
+    let to = ["on_call@my_corp.local", "b@example.org", "C <c@mail_1.my_corp.local>"];
+    let config = Config { from: "Holdfast <alerts@db_1>".into(), ..config(address, &to) };
+    config.check().unwrap();
+    send(&config, &message(vec![notice(1)])).await.unwrap();
+    let mails = mails.lock().unwrap();
+    assert_eq!(header(&mails[0], "From"), "Holdfast <alerts@db_1>");
+    assert_eq!(header(&mails[0], "To"), to.join(", "));
+    assert_eq!(header(&mails[0], "Message-ID"), "<0000000000000005-17-firing@db_1>");
+    assert!(!mails[0].contains("localhost"), "{}", mails[0]);
+    assert_eq!(mail::address("\"a@b_c\" <d@e_f>").unwrap().to_string(), "d@e_f");
+    for invalid in ["a@b_c\r\nBcc: d@e_f", "a@b_c d", "a@b_c>", "a@b_c..d", "a_b@"] {
+        assert!(mail::address(invalid).is_err(), "{invalid}");
+    }
+}
+
+#[tokio::test]
 async fn tls_and_a_trusted_certificate_are_required() {
     let (tls, pem) = test_server::tls();
     let directory = tempfile::tempdir().unwrap();
