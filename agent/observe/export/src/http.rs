@@ -92,3 +92,40 @@ impl Http {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::{
+        io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
+        net::TcpListener,
+    };
+
+    /// Answers one request without a body, and returns its head.
+    async fn receive(listener: TcpListener) -> String {
+        let mut client = BufReader::new(listener.accept().await.unwrap().0);
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            assert_ne!(client.read_line(&mut head).await.unwrap(), 0, "the request ended early");
+        }
+        client.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
+        head
+    }
+
+    #[tokio::test]
+    async fn a_header_may_have_any_letters() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut http = Http {
+            url: format!("http://{}/", listener.local_addr().unwrap()).parse().unwrap(),
+            headers: Vec::new(),
+            ca: None,
+            proxy: None,
+            timeout: Duration::from_secs(10),
+            client: None,
+        };
+        http.add_header("x-team", "运维".to_owned());
+        let head = tokio::spawn(receive(listener));
+        assert_eq!(http.post(Vec::new()).await.unwrap().status, 204);
+        assert!(head.await.unwrap().contains("\r\nx-team: 运维\r\n"));
+    }
+}

@@ -186,6 +186,13 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_host_name_may_have_any_letters() {
+        let url = format!("http://{}/", server("HTTP/1.1 204 No Content\r\n\r\n").await);
+        let probe = Probe::http(url, Some("商店.example".to_owned()), None);
+        assert_eq!(CheckProber::new().probe(&probe, LIMIT).await.as_deref(), Ok("204 No Content"));
+    }
+
+    #[tokio::test]
     async fn a_service_that_hangs_fails_over_http_though_its_port_is_open() {
         let limit = Duration::from_millis(200);
         assert_eq!(http_probe("", limit).await, Err("no answer within 200 ms".into()));
