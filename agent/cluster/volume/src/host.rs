@@ -18,14 +18,23 @@ pub fn available() -> Result<(), Error> {
     if !rustix::process::geteuid().is_root() {
         return Err(Error::NotRoot);
     }
+    check_shared_mounts()?;
+    open_fuse()?;
+    open_loop_control()?;
+    ["mke2fs", "e2fsck", "resize2fs"].into_iter().try_for_each(|name| program(name).map(drop))
+}
+
+/// Only the agent can check this, because the processes that it starts don't inherit its environment.
+///
+/// # Errors
+/// The agent's unit has private mounts. Containers and other units would write to the directory below a volume.
+pub fn check_shared_mounts() -> Result<(), Error> {
     let mounts_of = |process: &str| fs::read_link(format!("/proc/{process}/ns/mnt")).ok();
     let is_unit = std::env::var_os("INVOCATION_ID").is_some();
     if is_unit && mounts_of("1").is_some_and(|of_host| Some(of_host) != mounts_of("self")) {
         return Err(Error::OwnMounts);
     }
-    open_fuse()?;
-    open_loop_control()?;
-    ["mke2fs", "e2fsck", "resize2fs"].into_iter().try_for_each(|name| program(name).map(drop))
+    Ok(())
 }
 
 /// Returns the path without symbolic links. The directory needn't exist.

@@ -29,7 +29,7 @@ mod view;
 pub use blocks::wire;
 pub use error::Error;
 pub use filesystem::dynamic_user::provide_directory;
-pub use host::{available, check_directory};
+pub use host::{available, check_directory, check_shared_mounts};
 pub use inventory::{Surveyor, originals_file};
 pub use settings::{Certificate, RunDirectory, Settings, VARIABLE};
 pub use view::{

@@ -2,7 +2,7 @@
 
 use cluster_core::{
     ids::NodeId,
-    ledger::{Ledger, NodeState, Role},
+    ledger::{Ledger, NodeState, Role, VOLUME_ABILITY},
     recovery::placement::LEASE_ABILITY,
     text::{Text, catalogue::abilities},
 };
@@ -14,7 +14,13 @@ use std::{collections::BTreeMap, net::SocketAddr};
 pub fn lacks(host: &Host, local: &LocalNode) -> BTreeMap<String, Text> {
     let refusal =
         refuses_leases(host, local).then(|| (LEASE_ABILITY.to_owned(), abilities::LEASE_NOT_ENFORCED.text()));
-    host.weaknesses().into_iter().map(|(weakness, text)| (weakness.key(), text)).chain(refusal).collect()
+    // Devices are examined only once there is a volume, because a copy fails without them. With private mounts, the
+    // first copy would seem to work.
+    let private_mounts = holdfast_volume::check_shared_mounts()
+        .err()
+        .map(|why| (VOLUME_ABILITY.to_owned(), why.to_string().into()));
+    let weaknesses = host.weaknesses().into_iter().map(|(weakness, text)| (weakness.key(), text));
+    weaknesses.chain(refusal).chain(private_mounts).collect()
 }
 
 /// The timer of a lease kills the guard. Only a PID namespace makes all processes of the instance die with it.

@@ -55,6 +55,8 @@ fn database_server(guard: &mut GuardSpec, launch: &Launch<'_>, database: &Databa
 
 fn volume_server(guard: &mut GuardSpec, launch: &Launch<'_>) -> Result<(), Text> {
     let Launch { spec, ports, host } = *launch;
+    // The copy may have been placed here before the agent's unit was changed.
+    holdfast_volume::check_shared_mounts().map_err(|error| error.to_string())?;
     let settings = holdfast_volume::Settings {
         service: service_of_volume(&spec.name).ok_or("it belongs to no service")?.to_owned(),
         node: host.node,
