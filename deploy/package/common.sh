@@ -17,6 +17,16 @@ fail() {
   exit 1
 }
 
+# Sets `work` to a temporary directory, which is removed when the script exits or is interrupted.
+make_work_directory() {
+  work=$(mktemp -d)
+  work=$(realpath "$work")
+  trap 'rm -rf "$work"' EXIT
+  trap 'exit 1' HUP INT TERM
+  # The directories of a package would inherit this bit.
+  chmod g-s "$work"
+}
+
 # page_size ARCHITECTURE: the largest page size of its kernels. Kylin and RHEL 8 use 64 KiB on ARM.
 page_size() {
   case $1 in

@@ -1,5 +1,7 @@
 # shellcheck shell=sh disable=SC2034,SC2154
-# The arguments, version and files that all package formats share. Needs common.sh.
+# The arguments and files that all package formats share. Needs common.sh.
+
+. "$source/deploy/package/origin.sh"
 
 # prepare FORMAT [--version VERSION] [PROGRAM [DIRECTORY]]
 #
@@ -9,10 +11,9 @@ prepare() {
   format=$1
   shift
   read_arguments "$@"
-  [ -n "$version" ] || derive_version
+  [ -n "$version" ] || version=$(print_version "$released")
   fix_timestamps
-  work=$(mktemp -d)
-  trap 'rm -rf "$work"' EXIT
+  make_work_directory
   root=$work/root
   add_programs
   add_help
@@ -43,35 +44,19 @@ read_arguments() {
   esac
 }
 
-is_checkout() { [ -e "$source/.git" ] && git -C "$source" rev-parse --quiet --verify HEAD >/dev/null; }
-
-# The released version, or one between two releases that is higher for each later commit.
-derive_version() {
-  version=$released
-  if is_checkout; then
-    tag=v$(echo "$released" | tr '~' -)
-    tagged=$(git -C "$source" rev-parse --quiet --verify "$tag^{commit}") || tagged=
-    head=$(git -C "$source" rev-parse HEAD)
-    if [ "$tagged" != "$head" ]; then
-      [ "$(git -C "$source" rev-parse --is-shallow-repository)" = false ] ||
-        fail "a shallow clone doesn't have the number of commits, which the version needs; pass --version"
-      [ -n "$tagged" ] && sign=+ || sign='~'
-      commit=$(git -C "$source" rev-parse --short=8 HEAD)
-      version="$released${sign}git$(git -C "$source" rev-list --count HEAD).$commit"
-    fi
-  fi
-}
-
 # With the same program and commit, the package is the same, byte by byte.
 fix_timestamps() {
-  if [ -z "${SOURCE_DATE_EPOCH-}" ]; then
-    if is_checkout; then
-      SOURCE_DATE_EPOCH=$(git -C "$source" log -1 --format=%ct)
-    else
-      SOURCE_DATE_EPOCH=$(stat -c %Y "$source/Cargo.toml")
-    fi
-  fi
-  export SOURCE_DATE_EPOCH
+  read_origin
+  export SOURCE_DATE_EPOCH="${SOURCE_DATE_EPOCH:-$commit_time}"
+}
+
+# deliver FILE: moves a finished package to `output`, and prints its path. An interruption leaves an earlier one intact.
+deliver() {
+  partial=$output/.${1##*/}.partial
+  rm -f "$partial"
+  mv "$1" "$partial"
+  mv -f "$partial" "$output/${1##*/}"
+  echo "$output/${1##*/}"
 }
 
 add_programs() {
@@ -102,13 +87,17 @@ add_completions() {
   "$native" completions "$1" >"$root/usr/share/$2"
 }
 
+# copy_to_documentation DIRECTORY PATH...
+copy_to_documentation() {
+  list_files "$@" >"$work/files"
+  (cd "$source/$1" && xargs -d '\n' cp --parents --target-directory="$doc" <"$work/files")
+}
+
 add_documentation() {
   doc=$root/usr/share/doc/holdfast
   mkdir -p "$doc"
-  cp -R "$source/docs/." "$doc"
-  for part in examples container grafana icinga2 nagios needrestart prometheus zabbix; do
-    cp -R "$source/deploy/$part" "$doc"
-  done
+  copy_to_documentation docs .
+  copy_to_documentation deploy examples container grafana icinga2 nagios needrestart prometheus zabbix
   # Links to other files of the repository.
   find "$doc" -name '*.md' -exec sed -i -E 's#\.\./deploy/##g; s#\.\./CHANGELOG\.md#changelog.gz#g' {} +
   sed -i 's#](\.\./\.\./\.\./docs/#](../../#g' "$doc"/examples/*/README.md

@@ -2,7 +2,7 @@
 
 # Formats that rpm 4.14 reads, whichever version builds the package.
 %global _rpmformat 4
-%global _binary_payload w6.xzdio
+%global _binary_payload %{holdfast_payload}
 %global _binary_filedigest_algorithm 8
 # The files are packed as they are.
 %global __os_install_post %{nil}

@@ -243,6 +243,13 @@ static CASES: &[Case] = &[
         run: package::installs_upgrades_and_purges,
     },
     Case {
+        name: "the_version_and_the_files_of_a_package_follow_its_source",
+        needs: "Git and dpkg",
+        missing: || installed::missing(&[("git", "git"), ("dpkg", "dpkg")]),
+        lane: &LIGHT,
+        run: package::follows_its_source,
+    },
+    Case {
         name: "the_tutorial_works_as_it_is_written",
         needs: "root and debootstrap",
         missing: package::missing,

@@ -6,6 +6,7 @@ use libtest_mimic::Failed;
 use std::{path::Path, process::Command};
 
 const BUILD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/debian/build");
+const ORIGIN_CHECKS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/packages/origin");
 /// Shell functions for the steps.
 const FUNCTIONS: &str = r#"
     agent() { systemctl show --value --property MainPID holdfast; }
@@ -206,4 +207,9 @@ pub fn build(program: &Path, version: &str, directory: &Path) -> Result<(), Fail
         return Ok(());
     }
     Err(format!("the package isn't built: {}", String::from_utf8_lossy(&done.stderr)).into())
+}
+
+pub fn follows_its_source() -> Result<(), Failed> {
+    let done = Command::new(ORIGIN_CHECKS).output()?;
+    if done.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&done.stderr).into()) }
 }
