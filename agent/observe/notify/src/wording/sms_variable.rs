@@ -40,9 +40,11 @@ fn allowed(character: char) -> Option<char> {
         '{' => Some('('),
         '}' => Some(')'),
         // Joiners and selectors of emoji.
-        '\u{200d}' | '\u{fe0f}' => None,
+        '\u{200d}' | '\u{20e3}' | '\u{fe0f}' => None,
         // Symbols such as ★, and emoji.
         '\u{2600}'..='\u{27bf}' | '\u{1f000}'..='\u{1faff}' => Some('?'),
+        // Emoji in other blocks, such as ⏰ and ⭐.
+        '‼' | '⁉' | '⌚' | '⌛' | '⏩'..='⏺' | '◽' | '◾' | '\u{2b00}'..='\u{2bff}' => Some('?'),
         _ => Some(character),
     }
 }
@@ -100,6 +102,7 @@ mod tests {
             ("instance=[fd00::5]:9100", "instance=[fd00--5]:9100"),
             ("ops@example.org", "ops@example-org"),
             ("【prod】 ${name} {1} 🔥", "[prod] $(name) (1) ?"),
+            ("⏰ ⭐ ‼ ⌛ 1️⃣", "? ? ? ? 1"),
         ] {
             assert_eq!(clean(text), cleaned);
         }
