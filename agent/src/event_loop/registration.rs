@@ -134,7 +134,11 @@ impl Registration {
             |l: &Ledger| (!l.nodes.get(&me).is_some_and(is_current)).then(|| l.nodes.get(&me).cloned());
         let (founded, missing) = context.replica.read(|l| (l.cluster.is_some(), missing(l)));
         self.is_current = missing.is_none();
-        let Some(known) = missing else { return };
+        let Some(known) = missing else {
+            // A repeated proposal is refused if the first one was accepted without an answer.
+            self.refused = None;
+            return;
+        };
         if !founded && known.is_none() && context.live.borrow().leader.is_none() {
             return;
         }
