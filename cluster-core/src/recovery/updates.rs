@@ -299,7 +299,12 @@ fn why_host_refuses(
 fn failed(ledger: &Ledger, workload: &Workload, slot: &Slot, update: Update) -> Option<Text> {
     let failure = ledger.failures.get(&slot.failure?)?;
     let steps = failure.steps.iter().filter(|step| step.started_at >= update.since);
-    let restarts = steps.filter(|step| matches!(step.action, Action::Restart | Action::Migrate)).count();
+    let mut restarts = steps.filter(|step| matches!(step.action, Action::Restart | Action::Migrate)).count();
+    if failure.detected_at < update.since {
+        // The steps also include restarts of the earlier version, and the first start of this one.
+        let of_this_version = slot.placement.as_ref().map_or(0, |placement| placement.restarts);
+        restarts = restarts.min(of_this_version as usize);
+    }
     let blamed = failure
         .diagnosis
         .as_ref()

@@ -5,8 +5,8 @@ use super::super::{
     *,
 };
 use crate::{
-    ledger::{AgentState, CronSchedule, InstanceState, Kind, WorkloadSpec},
-    text::ToText,
+    ledger::{AgentState, CronSchedule, Exit, InstanceState, Kind, Report, WorkloadSpec},
+    text::{Text, ToText},
 };
 
 fn runs(command: &str, spec: WorkloadSpec) -> WorkloadSpec {
@@ -71,6 +71,51 @@ fn a_change_that_fails_is_taken_back_and_only_one_instance_suffers() {
     play.run(20_000);
     assert_eq!(commands(&play, "web"), ["better"; 4]);
     assert_eq!(play.count("ended: web was changed again"), 1);
+}
+
+fn crash(play: &mut Play, restarts: u32) {
+    let (exit, detail, ended_at) = (Exit::Code(1), Text::default(), None);
+    let report =
+        Report::Restarting { exit, restart_in_ms: 500, restarts, detail, lease_ended: false, ended_at };
+    play.report("web", 0, report);
+}
+
+/// A version that has worked crashes. It crashes once more before the change has replaced it.
+fn change_during_a_crash_loop(command: &str) -> Play {
+    let mut play = Play::new(&[""; 3]);
+    play.apply(vec![runs("old", replicas("web", 1))]);
+    play.run(10_000);
+    crash(&mut play, 1);
+    play.run(500);
+    play.report("web", 0, Report::Starting);
+    play.apply(vec![runs(command, replicas("web", 1))]);
+    crash(&mut play, 2);
+    play.run(1_000);
+    play
+}
+
+#[test]
+fn a_fix_isnt_blamed_for_the_crashes_of_the_earlier_version() {
+    let mut play = change_during_a_crash_loop("fixed");
+    play.run(20_000);
+    assert_eq!(commands(&play, "web"), ["fixed"]);
+    let workload = &play.ledger.workloads["web"];
+    assert_eq!((workload.update, &workload.rolled_back), (None, &None));
+}
+
+#[test]
+fn a_fix_that_crashes_too_is_rolled_back() {
+    let mut play = change_during_a_crash_loop("no better");
+    crash(&mut play, 1);
+    play.run(100);
+    assert_eq!(commands(&play, "web"), ["no better"]);
+    crash(&mut play, 2);
+    play.run(1_000);
+    assert_eq!(commands(&play, "web"), ["old"]);
+
+    let mut play = change_during_a_crash_loop("broken");
+    play.run(130_000);
+    assert_eq!(commands(&play, "web"), ["old"]);
 }
 
 #[test]
