@@ -30,6 +30,13 @@ fn at(channel: Channel) -> RaftServiceClient<Channel> {
     client!(RaftServiceClient<Channel>, channel)
 }
 
+async fn transfer_and_record(api: Api, call: Call, to: NodeId, name: String) -> Result<(), Status> {
+    api.backend.raft.transfer_leader(to).await.map_err(|e| errors::propose(&e))?;
+    let summary = requests::LEADER_TRANSFERRED.with(&[&name]);
+    api.record(&call, &name, summary).await;
+    Ok(())
+}
+
 #[tonic::async_trait]
 impl RaftService for RaftApi {
     async fn get_raft_status(
@@ -102,14 +109,21 @@ impl RaftService for RaftApi {
             }
             let leads = to == self.0.backend.identity.node;
             if !leads {
-                self.0.backend.raft.transfer_leader(to).await.map_err(|e| errors::propose(&e))?;
-                let summary = requests::LEADER_TRANSFERRED.with(&[&name]);
-                self.0.record(&call, &name, summary).await;
+                // The agent that forwarded the request cancels it when the leader changes. The record must still be written.
+                let transfer = tokio::spawn(transfer_and_record(self.0.clone(), call, to, name.clone()));
+                transfer.await.map_err(|error| Status::internal(error.to_string()))??;
             }
             Ok(v1::TransferLeaderResponse { leader: name, action: update_unless(leads).into() })
         };
         let forward = |channel, request| async move { at(channel).transfer_leader(request).await };
-        self.0.through_leader(request, forward, handle).await
+        let earlier_leader = self.0.with_view(|view| view.live.leader.map(|leader| view.name(leader)));
+        let mut response = self.0.through_leader(request, forward, handle).await?;
+        // A forwarded request goes to the new leader, too, which has nothing left to do.
+        let answer = response.get_mut();
+        if earlier_leader.is_some_and(|earlier| earlier != answer.leader) {
+            answer.set_action(v1::PlanAction::Update);
+        }
+        Ok(response)
     }
 
     async fn set_voters(

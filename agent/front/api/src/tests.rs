@@ -86,8 +86,8 @@ async fn follower_forwards_requests_to_the_leader() {
     assert_eq!((error.code(), reason(&error).as_str()), (Code::NotFound, "CHANNEL_NOT_FOUND"));
 }
 
-#[tokio::test]
-async fn a_request_waits_for_the_next_leader() {
+/// Connects to n2, which follows n1. n1 doesn't lead any more, and n2 soon learns that n3 does.
+async fn agent_before_a_new_leader() -> Channel {
     let stage = TestCluster::healthy();
     let replica = SharedLedger::of(&stage);
     let before = ClusterSnapshot { is_leader: false, leader: None, ..stage.live.clone() };
@@ -104,8 +104,23 @@ async fn a_request_waits_for_the_next_leader() {
         asked.live.send_replace(Arc::new(live));
         std::future::pending::<()>().await;
     });
+    channel
+}
+
+#[tokio::test]
+async fn a_request_waits_for_the_next_leader() {
+    let channel = agent_before_a_new_leader().await;
     let apply = v1::ApplyWorkloadsRequest { specs: vec![spec("web")], ..Default::default() };
     WorkloadServiceClient::new(channel).apply_workloads(apply).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_transfer_is_reported_as_a_change_though_the_new_leader_answers() {
+    let mut raft = v1::raft_service_client::RaftServiceClient::new(agent_before_a_new_leader().await);
+    for action in [v1::PlanAction::Update, v1::PlanAction::Unchanged] {
+        let answer = raft.transfer_leader(v1::TransferLeaderRequest { node: "n3".into() }).await.unwrap();
+        assert_eq!((answer.get_ref().leader.as_str(), answer.get_ref().action()), ("n3", action));
+    }
 }
 
 /// The leader is lost after it has written the change, and before it answers. The next one gets the same request.
