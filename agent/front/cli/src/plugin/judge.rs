@@ -12,8 +12,8 @@ use crate::{
     workload::protection,
 };
 use holdfast_proto::v1::{
-    AgentState, Failure, GetStatusResponse, Health, InstanceState, Node, NodeState, ProtectionState,
-    Scheduling, Workload,
+    AgentState, Condition, Failure, GetStatusResponse, Health, InstanceState, Node, NodeState,
+    ProtectionState, Scheduling, Workload,
 };
 
 /// `--warning` and `--critical`.
@@ -119,9 +119,9 @@ pub fn workload(workload: &Workload, status: &GetStatusResponse, limits: &Limits
     } else {
         let misses = running.min(healthy) < desired;
         let fails = misses && !workload.starting && status.health() != Health::Healthy;
-        let has_state = |state| workload.instances.iter().any(|instance| instance.state() == state);
+        let has = |condition| workload.instances.iter().any(|instance| instance.assess() == condition);
         let is_down =
-            *running == 0 || (has_state(InstanceState::Unhealthy) && !has_state(InstanceState::Running));
+            workload.steadily_running() == 0 || (has(Condition::Unhealthy) && !has(Condition::Running));
         let state = limits.judge((*healthy).into(), fails, fails && is_down);
         let is_starting = misses && !fails;
         (state, if is_starting { format!("is starting, {counts}") } else { counts })

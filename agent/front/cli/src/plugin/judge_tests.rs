@@ -91,6 +91,9 @@ fn a_workload_is_judged_by_its_instances_or_by_ranges() {
     assert_eq!(state(&of(3, 0, 0), &none), State::Critical);
     let hung = Instance { state: InstanceState::Unhealthy.into(), ..Instance::default() };
     assert_eq!(state(&Workload { instances: vec![hung], ..of(1, 1, 0) }, &none), State::Critical);
+    let restarted =
+        Instance { state: InstanceState::Running.into(), keeps_failing: true, ..Instance::default() };
+    assert_eq!(state(&Workload { instances: vec![restarted], ..of(1, 1, 0) }, &none), State::Critical);
     assert_eq!(workload(&of(3, 0, 0), &status(Health::Healthy, 0), &none).state, State::Ok, "it is starting");
     assert_eq!(
         state(&Workload { starting: true, ..of(3, 0, 0) }, &none),
