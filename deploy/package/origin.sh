@@ -54,7 +54,7 @@ list_files() (
   if is_checkout; then
     git -c core.quotePath=false ls-files -- "$@" | while read -r file; do [ ! -e "$file" ] || echo "$file"; done
   else
-    # An archive has no list of its files. It has no hidden ones here, and none that is more private than the others.
+    # Without Git, added files can only be guessed: hidden files, and files that are less readable than Cargo.toml.
     readers=$(printf %o $((0$(stat -c %a "$source/Cargo.toml") & 044)))
     find "$@" -name '.?*' -prune -o -type f -perm "-$readers" -print
   fi

@@ -10,7 +10,8 @@ fn the_first_volume_gets_no_copy_there() {
     host.configure("name = \"n1\"\n");
     let agent = host.agent_command();
     let mut unit = Command::new("unshare");
-    // The agent compares its mounts with those of process 1, which may be unreadable on this machine. So a shell has that role.
+    // The agent compares its mount namespace with that of process 1, which a sandbox may hide. So a shell is process 1
+    // of a new PID namespace.
     unit.args(["--pid", "--kill-child", "--mount-proc", "sh", "-c", r#"unshare --mount "$@" & wait"#, "sh"]);
     unit.arg(agent.get_program()).args(agent.get_args()).env("INVOCATION_ID", "1");
     host.agent = Some(unit.stderr(fs::File::create(host.path("log")).unwrap()).spawn().unwrap());

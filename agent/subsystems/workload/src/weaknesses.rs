@@ -14,8 +14,8 @@ use std::{collections::BTreeMap, net::SocketAddr};
 pub fn lacks(host: &Host, local: &LocalNode) -> BTreeMap<String, Text> {
     let refusal =
         refuses_leases(host, local).then(|| (LEASE_ABILITY.to_owned(), abilities::LEASE_NOT_ENFORCED.text()));
-    // Devices are examined only once there is a volume, because a copy fails without them. With private mounts, the
-    // first copy would seem to work.
+    // The other requirements of volumes are checked only once the cluster has a volume. This one must be known before
+    // the first copy is placed, because that copy would start without an error.
     let private_mounts = holdfast_volume::check_shared_mounts()
         .err()
         .map(|why| (VOLUME_ABILITY.to_owned(), why.to_string().into()));
