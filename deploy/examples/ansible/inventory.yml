@@ -7,7 +7,7 @@ holdfast:
   vars:
     holdfast_cluster: shop
     # A .deb or .rpm on the machine that runs Ansible. Hosts with another distribution or processor set their own.
-    holdfast_package: holdfast_0.4.0_amd64.deb
+    holdfast_package: holdfast_0.5.0_amd64.deb
     # The address at which the other hosts reach this one.
     holdfast_address: "{{ ansible_host }}"
     # Set shop_password, the database's, in a vault or with --extra-vars.
