@@ -1,189 +1,92 @@
-//! The encodings of logs and tables: UTF-8, UTF-16 with or without a byte order mark, and the code pages of
-//! [`code_page`].
+//! Decodes logs and tables: UTF-8, UTF-16 with a byte-order mark, GBK and Windows-1252.
+//!
+//! `encoding_rs` reads the marks and decodes. `chardetng` guesses the code page of lines that aren't UTF-8. Settings are
+//! never read by a guess ([`text_file`](crate::text_file)). Guards don't use this module, because of its large tables.
 
 use std::{borrow::Cow, mem};
 
-use crate::code_page::{self, CodePage};
+use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
+use encoding_rs::{Encoding, GBK, UTF_8, WINDOWS_1252};
 
-/// The bytes by which an encoding is recognised.
-pub const SAMPLE_BYTES: usize = 512;
-/// Fewer bytes without a line feed don't show their encoding.
-const LEAST_BYTES: usize = 64;
-/// A longer line isn't UTF-16 that looks like UTF-8 by chance. Both bytes of many Chinese characters are ASCII.
-const CHANCE_BYTES: usize = 12;
-/// So much of a line is held back until its end, as the code page is guessed from the whole line.
-const HELD_BYTES: usize = 4096;
+/// How much text a code page is guessed from. The detector is slow.
+const SAMPLE_BYTES: usize = 1024;
+/// How much of a line is held back until its end, so that it is decoded as a whole.
+const HELD_BYTES: usize = 16 * 1024;
+/// The detector takes a top-level domain as a hint. A Western one keeps it from reading `5 µs` as Chinese.
+const WESTERN_DOMAIN: &[u8] = b"de";
 
+/// The encodings that Windows uses in the West and in China.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Encoding {
+pub enum CodePage {
+    /// Includes Latin-1.
     #[default]
-    Utf8,
-    Utf16Le,
-    Utf16Be,
+    Windows1252,
+    /// Includes GB2312 and GB18030.
+    Gbk,
 }
 
-impl Encoding {
-    /// The encoding of bytes that begin with a character. Without a byte order mark, UTF-16 is recognised by its ASCII
-    /// characters, such as those of times and line ends: each has a zero byte, always on the same side.
+impl CodePage {
+    /// The likely code page of the lines that aren't UTF-8, if there are any.
     #[must_use]
-    pub fn detect(bytes: &[u8]) -> Self {
-        if let Some(marked) = Self::of_mark(bytes) {
-            return marked;
+    pub fn guess(bytes: &[u8]) -> Option<Self> {
+        let sample = sample(bytes);
+        if sample.is_empty() {
+            return None;
         }
-        let sample = &bytes[..bytes.len().min(SAMPLE_BYTES)];
-        if !sample.contains(&0) {
-            return Self::Utf8;
-        }
-        let units: &[[u8; 2]] = sample.as_chunks().0;
-        let is_ascii = |byte: u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
-        let little = units.iter().filter(|[low, high]| *high == 0 && is_ascii(*low)).count();
-        let big = units.iter().filter(|[high, low]| *high == 0 && is_ascii(*low)).count();
-        let (encoding, ascii, others) =
-            if little > big { (Self::Utf16Le, little, big) } else { (Self::Utf16Be, big, little) };
-        let is_frequent = ascii == units.len()
-            || ascii >= 3 && ascii * 2 >= units.len()
-            || ascii >= 12 && ascii * 4 >= units.len();
-        let is_not_utf8 = || str::from_utf8(sample).is_err_and(|error| error.error_len().is_some());
-        let is_line_in_other_script = || units.contains(&encoding.line_feed()) && is_not_utf8();
-        if ascii > 2 * others && (is_frequent || is_line_in_other_script()) { encoding } else { Self::Utf8 }
+        let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
+        detector.feed(&sample, false);
+        // A few words are too little to tell the detector's many encodings apart, so only the kind is used.
+        let guessed = detector.guess(Some(WESTERN_DOMAIN), Utf8Detection::Deny);
+        Some(if guessed.is_single_byte() { Self::Windows1252 } else { Self::Gbk })
     }
 
-    /// The encoding and the length of the first line, if it is complete. `self` is the encoding of the line before: a script
-    /// may write UTF-8 around the UTF-16 of its program.
+    /// The name, as `iconv` takes it.
     #[must_use]
-    pub fn first_line(self, bytes: &[u8]) -> Option<(Self, usize)> {
-        let line_in = |encoding: Self, bytes| Some((encoding, encoding.ends_of(b'\n', bytes).next()?));
-        if let Some(marked) = Self::of_mark(bytes) {
-            return line_in(marked, bytes);
-        }
-        let narrow @ (_, end) = line_in(Self::Utf8, bytes)?;
-        let sample = &bytes[..bytes.len().min(end + SAMPLE_BYTES)];
-        if (self == Self::Utf8 && !sample.contains(&0)) || self.is_utf8_until(end, bytes) {
-            return Some(narrow);
-        }
-        // The line feed of one byte order is no character in the other.
-        let wide = [Self::Utf16Le, Self::Utf16Be].into_iter().filter_map(|wide| line_in(wide, sample));
-        wide.min_by_key(|(_, end)| *end).or_else(|| match self {
-            Self::Utf8 => line_in(Self::detect(sample), bytes),
-            known => line_in(known, bytes),
-        })
-    }
-
-    /// Whether the byte 10 before `end` is the line feed of UTF-8, and no half of a character of UTF-16.
-    fn is_utf8_until(self, end: usize, bytes: &[u8]) -> bool {
-        let (line, rest) = bytes.split_at(end);
-        // Some programs write a zero after each line.
-        let is_text = |byte: &u8| *byte >= b' ' || byte.is_ascii_whitespace() || [0, 0x1b].contains(byte);
-        let is_telling = end > CHANCE_BYTES || (self == Self::Utf8 && line.is_ascii() && end > 3);
-        let zeros = line.iter().rev().take(CHANCE_BYTES).filter(|byte| **byte == 0).count();
-        (Self::of_mark(rest).is_some() && zeros == 0)
-            || (is_telling
-                && zeros <= usize::from(line.is_ascii())
-                && line.iter().all(is_text)
-                && str::from_utf8(line).is_ok())
-    }
-
-    const fn of_mark(bytes: &[u8]) -> Option<Self> {
-        match bytes {
-            [0xff, 0xfe, ..] => Some(Self::Utf16Le),
-            [0xfe, 0xff, ..] => Some(Self::Utf16Be),
-            [0xef, 0xbb, 0xbf, ..] => Some(Self::Utf8),
-            _ => None,
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Windows1252 => "Windows-1252",
+            Self::Gbk => "GBK",
         }
     }
 
-    const fn line_feed(self) -> [u8; 2] {
-        if matches!(self, Self::Utf16Be) { [0, b'\n'] } else { [b'\n', 0] }
-    }
-
-    /// The offsets after each occurrence of an ASCII character.
-    pub fn ends_of(self, character: u8, bytes: &[u8]) -> impl Iterator<Item = usize> {
-        let (width, unit) = match self {
-            Self::Utf8 => (1, [character, 0]),
-            Self::Utf16Le => (2, [character, 0]),
-            Self::Utf16Be => (2, [0, character]),
-        };
-        let found = bytes.chunks(width).enumerate().filter(move |(_, found)| **found == unit[..width]);
-        found.map(move |(index, _)| (index + 1) * width)
-    }
-
-    /// The text without its byte order mark. A line that should be UTF-8 and isn't is read in its likely code page.
+    /// The text without a byte-order mark. Only lines that aren't UTF-8 are read in this code page.
     #[must_use]
     pub fn decode(self, bytes: &[u8]) -> Cow<'_, str> {
-        self.decode_after(bytes, &mut None)
-    }
-
-    /// `taken` is the code page of earlier lines, and is updated.
-    fn decode_after<'b>(self, bytes: &'b [u8], taken: &mut Option<CodePage>) -> Cow<'b, str> {
-        let read = match self {
-            Self::Utf8 => {
-                return code_page::decode(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes), taken);
-            }
-            Self::Utf16Le => u16::from_le_bytes,
-            Self::Utf16Be => u16::from_be_bytes,
+        let bytes = &bytes[Encoding::for_bom(bytes).map_or(0, |(_, length)| length)..];
+        if let Ok(text) = str::from_utf8(bytes) {
+            return text.into();
+        }
+        let code_page = match self {
+            Self::Windows1252 => WINDOWS_1252,
+            Self::Gbk => GBK,
         };
-        let units = bytes.as_chunks().0.iter().map(|&pair| read(pair)).filter(|unit| *unit != 0xfeff);
-        char::decode_utf16(units).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
-    }
-
-    /// The length without a last character that isn't complete, or a last line whose code page isn't known yet.
-    fn complete_length(self, bytes: &[u8]) -> usize {
-        if self == Self::Utf8 {
-            let line = bytes.rsplit(|byte| matches!(byte, b'\n' | b'\r')).next().unwrap_or_default();
-            if line.len() < HELD_BYTES && !line.is_ascii() && !line.contains(&0) {
-                return bytes.len() - line.len();
-            }
-            let mut last = bytes.len().saturating_sub(3)..bytes.len();
-            let is_cut = |at: &usize| {
-                str::from_utf8(&bytes[*at..]).is_err_and(|e| e.valid_up_to() == 0 && e.error_len().is_none())
-            };
-            return last.find(is_cut).unwrap_or(bytes.len());
-        }
-        let even = bytes.len() - bytes.len() % 2;
-        let high = even.checked_sub(if self == Self::Utf16Le { 1 } else { 2 });
-        if high.is_some_and(|high| (0xd8..0xdc).contains(&bytes[high])) { even - 2 } else { even }
-    }
-}
-
-/// Decodes a whole file. Also returns the code page that was guessed, if the file isn't Unicode.
-#[must_use]
-pub fn decode_all(bytes: &[u8]) -> (String, Option<CodePage>) {
-    let mut taken = None;
-    let text = Encoding::detect(bytes).decode_after(bytes, &mut taken).into_owned();
-    (text, taken)
-}
-
-/// Decodes the end of some output, which may begin within a character.
-#[must_use]
-pub fn decode_tail(bytes: &[u8]) -> Cow<'_, str> {
-    let aligned = &bytes[bytes.len() % 2..];
-    match Encoding::detect(aligned) {
-        Encoding::Utf8 => Encoding::Utf8.decode(bytes),
-        // A program may have written UTF-16 before, but the newest text counts.
-        _ if !aligned[aligned.len().saturating_sub(LEAST_BYTES)..].contains(&0) => {
-            Encoding::Utf8.decode(bytes)
-        }
-        utf16 => utf16.decode(aligned),
+        let encoding_of = |line| if is_utf_8(line) { UTF_8 } else { code_page };
+        let lines = bytes.split_inclusive(is_line_end);
+        Cow::Owned(lines.map(|line| encoding_of(line).decode_without_bom_handling(line).0).collect())
     }
 }
 
 /// Decodes a log in pieces of any size.
 #[derive(Debug, Default)]
 pub struct Decoder {
-    encoding: Option<Encoding>,
-    /// The beginning of a character, or of the log while its encoding isn't known.
+    /// Whether the place of a byte-order mark has passed.
+    has_begun: bool,
+    utf_16: Option<encoding_rs::Decoder>,
+    /// The beginning of a line.
     pending: Vec<u8>,
+    /// Recent lines that aren't UTF-8. They improve the guess for a short line.
+    sample: Vec<u8>,
     code_page: Option<CodePage>,
 }
 
 impl Decoder {
-    /// For the middle of a log with a known encoding.
+    /// For the middle of a log that begins with `head`. In UTF-16, the first piece must be at an even offset.
     #[must_use]
-    pub const fn of(encoding: Encoding) -> Self {
-        Self { encoding: Some(encoding), pending: Vec::new(), code_page: None }
+    pub fn after(head: &[u8]) -> Self {
+        Self { has_begun: true, utf_16: utf_16_decoder(head), ..Self::default() }
     }
 
-    /// The code page that was guessed for lines that aren't Unicode.
+    /// The code page that was last guessed for lines that aren't Unicode.
     #[must_use]
     pub const fn code_page(&self) -> Option<CodePage> {
         self.code_page
@@ -191,134 +94,159 @@ impl Decoder {
 
     /// The text that these bytes complete.
     pub fn push<'b>(&mut self, bytes: &'b [u8]) -> Cow<'b, str> {
+        self.decode_after_pending(bytes, false)
+    }
+
+    /// The remaining text, up to the end of these last bytes. A further piece begins a new log.
+    pub fn finish<'b>(&mut self, bytes: &'b [u8]) -> Cow<'b, str> {
+        let text = self.decode_after_pending(bytes, true);
+        self.has_begun = false;
+        text
+    }
+
+    fn decode_after_pending<'b>(&mut self, bytes: &'b [u8], is_last: bool) -> Cow<'b, str> {
         if self.pending.is_empty() {
-            return self.decode(bytes, false);
+            return self.decode(bytes, is_last);
         }
         let mut all = mem::take(&mut self.pending);
         all.extend_from_slice(bytes);
-        self.decode(&all, false).into_owned().into()
-    }
-
-    /// The rest, at the end of the log.
-    pub fn finish(&mut self) -> String {
-        let rest = mem::take(&mut self.pending);
-        self.decode(&rest, true).into_owned()
+        self.decode(&all, is_last).into_owned().into()
     }
 
     fn decode<'b>(&mut self, bytes: &'b [u8], is_last: bool) -> Cow<'b, str> {
-        let has_line = bytes.len() >= LEAST_BYTES || bytes.contains(&b'\n');
-        if self.encoding.is_none() && !has_line && !is_last {
-            self.pending = bytes.to_vec();
-            return "".into();
+        if !self.has_begun {
+            self.utf_16 = utf_16_decoder(bytes);
         }
-        if self.encoding.unwrap_or_default() == Encoding::Utf8 && !bytes.contains(&0) {
-            return self.decode_alike(bytes, is_last);
+        if let Some(decoder) = &mut self.utf_16 {
+            self.has_begun = true;
+            let most = decoder.max_utf8_buffer_length(bytes.len()).expect("a piece fits into memory");
+            let mut text = String::with_capacity(most);
+            let _all_read = decoder.decode_to_string(bytes, &mut text, is_last);
+            return text.into();
         }
-        // The output of a workload may change its encoding, if several programs write it.
-        let (mut text, mut rest) = (String::new(), bytes);
-        while let Some((encoding, end)) = self.encoding.unwrap_or_default().first_line(rest) {
-            text += &encoding.decode_after(&rest[..end], &mut self.code_page);
-            (self.encoding, rest) = (Some(encoding), &rest[end..]);
+        let (lines, held) = bytes.split_at(bytes.len() - if is_last { 0 } else { held_length(bytes) });
+        self.pending = held.to_vec();
+        self.has_begun |= !lines.is_empty();
+        let mut newest = sample(lines);
+        if !newest.is_empty() {
+            newest.extend(self.sample.iter().take(SAMPLE_BYTES - newest.len()));
+            self.code_page = CodePage::guess(&newest).or(self.code_page);
+            self.sample = newest;
         }
-        (text + &self.decode_alike(rest, is_last)).into()
+        self.code_page.unwrap_or_default().decode(lines)
     }
+}
 
-    /// Decodes bytes that have one encoding.
-    fn decode_alike<'b>(&mut self, bytes: &'b [u8], is_last: bool) -> Cow<'b, str> {
-        let has_line = bytes.len() >= LEAST_BYTES || bytes.contains(&b'\n');
-        let encoding = match self.encoding {
-            None => Encoding::detect(bytes),
-            Some(Encoding::Utf8) if has_line || Encoding::of_mark(bytes).is_some() => Encoding::detect(bytes),
-            Some(_)
-                if bytes.ends_with(b"\n")
-                    && bytes.len() > 4
-                    && !bytes.contains(&0)
-                    && str::from_utf8(bytes).is_ok() =>
-            {
-                Encoding::Utf8
-            }
-            Some(known) => known,
-        };
-        self.encoding = Some(encoding);
-        let (complete, rest) =
-            bytes.split_at(if is_last { bytes.len() } else { encoding.complete_length(bytes) });
-        self.pending = rest.to_vec();
-        encoding.decode_after(complete, &mut self.code_page)
+/// Decodes a whole log, or a part of one.
+#[must_use]
+pub fn decode(bytes: &[u8]) -> Cow<'_, str> {
+    Decoder::default().finish(bytes)
+}
+
+/// Whether a file begins with a byte-order mark of UTF-16.
+#[must_use]
+pub fn is_utf_16(head: &[u8]) -> bool {
+    utf_16_decoder(head).is_some()
+}
+
+fn utf_16_decoder(head: &[u8]) -> Option<encoding_rs::Decoder> {
+    let (encoding, _) = Encoding::for_bom(head)?;
+    (encoding != UTF_8).then(|| encoding.new_decoder_with_bom_removal())
+}
+
+/// How many of the last bytes wait for the next piece: an unfinished line, or the last word of a very long one.
+fn held_length(bytes: &[u8]) -> usize {
+    let line = bytes.rsplit(is_line_end).next().unwrap_or_default();
+    let word = line.rsplit(u8::is_ascii).next().unwrap_or_default();
+    let held = [line, word].into_iter().find(|part| part.len() < HELD_BYTES && !part.is_ascii());
+    held.map_or(0, <[u8]>::len)
+}
+
+/// The first bytes of the lines that aren't UTF-8.
+fn sample(bytes: &[u8]) -> Vec<u8> {
+    if str::from_utf8(bytes).is_ok() {
+        return Vec::new();
     }
+    let lines = bytes.split_inclusive(is_line_end).filter(|line| !is_utf_8(line));
+    lines.flatten().copied().take(SAMPLE_BYTES).collect()
+}
+
+/// A line stays UTF-8 despite a stray byte or a cut character, if it has two valid characters beyond ASCII for each.
+fn is_utf_8(line: &[u8]) -> bool {
+    let (mut valid, mut damaged) = (0, 0);
+    for chunk in line.utf8_chunks() {
+        valid += chunk.valid().chars().filter(|character| !character.is_ascii()).count();
+        damaged += usize::from(!chunk.invalid().is_empty());
+    }
+    valid >= 2 * damaged
+}
+
+const fn is_line_end(byte: &u8) -> bool {
+    matches!(byte, b'\n' | b'\r')
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const TEXT: &str =
-        "2026-01-02 03:04:05.67 spid9s 磁盘上没有空间 \u{a0a} 😀\r\n2026-01-02 03:04:06.00 größe\r\n";
+    const TEXT: &str = "03:04:05 磁盘上没有空间 \u{a0a} 😀\r\n03:04:06 größe\r\nno end: é";
 
-    fn encodings(text: &str) -> [Vec<u8>; 3] {
-        let utf16 = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
-        [text.into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)]
+    fn utf_16(text: &str) -> [Vec<u8>; 2] {
+        [u16::to_le_bytes, u16::to_be_bytes].map(|unit| text.encode_utf16().flat_map(unit).collect())
+    }
+
+    fn assert_reads(bytes: &[u8], text: &str, code_page: Option<CodePage>) {
+        assert_eq!(decode(bytes), text);
+        for size in 1..=bytes.len() {
+            let mut decoder = Decoder::default();
+            let read: String = bytes.chunks(size).map(|piece| decoder.push(piece)).collect();
+            assert_eq!(read + &*decoder.finish(&[]), text, "{size} {bytes:?}");
+            assert_eq!(decoder.code_page(), code_page);
+        }
     }
 
     #[test]
     fn pieces_of_any_size_give_the_same_text() {
-        for bytes in encodings(TEXT).into_iter().chain(encodings(&format!("\u{feff}{TEXT}"))) {
-            for size in 1..=bytes.len() {
-                let mut decoder = Decoder::default();
-                let text: String = bytes.chunks(size).map(|piece| decoder.push(piece)).collect();
-                assert_eq!(text + &decoder.finish(), TEXT, "{size} {bytes:?}");
-            }
+        let marked = format!("\u{feff}{TEXT}");
+        for bytes in utf_16(&marked).into_iter().chain([marked.into(), TEXT.into()]) {
+            assert_reads(&bytes, TEXT, None);
+        }
+        let chinese = "10:00 错误 磁盘空间不足\r\n连接MySQL失败：超时\nuser 张 left\na和b\n";
+        assert_reads(&GBK.encode(chinese).0, chinese, Some(CodePage::Gbk));
+        let western = "5 µs\nGröße: 5 €\ncafé – “fermé”\nINFORMAÇÃO: ação\n21 °C ±2\näöüß\n«été»\n";
+        assert_reads(&WINDOWS_1252.encode(western).0, western, Some(CodePage::Windows1252));
+    }
+
+    #[test]
+    fn utf_8_stays_what_it_is() {
+        let mixed = [&*GBK.encode("连接失败\n").0, "连接失败 größe\ncafé\n".as_bytes()].concat();
+        assert_reads(&mixed, "连接失败\n连接失败 größe\ncafé\n", Some(CodePage::Gbk));
+        assert_reads(b"a \xff\ncaf\xc3\xa9\n", "a ÿ\ncafé\n", Some(CodePage::Windows1252));
+        let line = "磁盘空间不足".as_bytes();
+        assert_reads(&line[..line.len() - 1], "磁盘空间不\u{fffd}", None);
+        assert_reads(&line[2..], "\u{fffd}盘空间不足", None);
+        assert!(matches!(Decoder::default().push("größe\n".as_bytes()), Cow::Borrowed(_)));
+    }
+
+    #[test]
+    fn a_very_long_line_may_be_cut_within_a_character() {
+        let text = "x".repeat(HELD_BYTES) + "é";
+        let (first, last) = text.as_bytes().split_at(HELD_BYTES + 1);
+        let mut decoder = Decoder::default();
+        assert_eq!(decoder.push(first).into_owned() + &*decoder.finish(last), text);
+    }
+
+    #[test]
+    fn utf_16_is_read_from_the_middle() {
+        for bytes in utf_16(&format!("\u{feff}{TEXT}")) {
+            assert_eq!(Decoder::after(&bytes).finish(&bytes[20..]), &TEXT[9..]);
         }
     }
 
     #[test]
-    fn each_line_has_its_own_encoding() {
-        let whole = |bytes: &[u8]| {
-            let mut decoder = Decoder::default();
-            decoder.push(bytes).into_owned() + &decoder.finish()
-        };
-        for line in [
-            "Ошибка подключения\n",
-            "正在重试\n",
-            "正在重试\r\n",
-            "上海 不 ok Ċ 😀\r\n",
-            "ok\n",
-            "a long line\r\n",
-        ] {
-            for (bytes, encoding) in
-                encodings(line).into_iter().zip([Encoding::Utf8, Encoding::Utf16Le, Encoding::Utf16Be])
-            {
-                assert_eq!(Encoding::Utf8.first_line(&bytes), Some((encoding, bytes.len())), "{line}");
-                for first in ["wrapper starts\n", "wrapper starts.\n"] {
-                    let mixed = [first.as_bytes(), &bytes, &bytes, b"ERROR wrapper failed\n"].concat();
-                    assert_eq!(
-                        whole(&mixed),
-                        format!("{first}{line}{line}ERROR wrapper failed\n"),
-                        "{encoding:?}"
-                    );
-                }
-            }
-        }
-        let with_zeros = "hello!\n\0hello\n\0a longer line than these\n\0";
-        assert_eq!(whole(with_zeros.as_bytes()), with_zeros);
-    }
-
-    #[test]
-    fn a_tail_may_begin_anywhere() {
-        for bytes in encodings(TEXT) {
-            for start in 0..20 {
-                assert!(decode_tail(&bytes[start..]).ends_with(&TEXT[20..]), "{start} {bytes:?}");
-            }
-        }
-    }
-
-    #[test]
-    fn zero_bytes_alone_are_no_utf_16() {
-        for bytes in
-            [&b"\0\0\0\0\0\0\0ready\n"[..], b"./one\0./other\0./third\0\n", b"gr\xf6\xdfe\n", b"\0\0", b""]
-        {
-            assert_eq!(Encoding::detect(bytes), Encoding::Utf8, "{bytes:?}");
-        }
-        let found = encodings("磁盘上没有空间，无法写入日志文件\r\n").map(|bytes| Encoding::detect(&bytes));
-        assert_eq!(found, [Encoding::Utf8, Encoding::Utf16Le, Encoding::Utf16Be]);
+    fn a_new_log_may_follow_the_end() {
+        let mut decoder = Decoder::default();
+        assert_eq!(decoder.finish(b"\xff\xfea\0"), "a");
+        assert_eq!(decoder.push(b"next\n"), "next\n");
     }
 }

@@ -6,7 +6,6 @@ pub mod addresses;
 pub mod child_error;
 pub mod children;
 pub mod clock;
-pub mod code_page;
 pub mod disaster_recovery_files;
 pub mod encoding;
 mod error;

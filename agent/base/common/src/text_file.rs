@@ -5,7 +5,9 @@
 
 use std::{io, path::Path};
 
-use crate::code_page::CodePage;
+use encoding_rs::{DecoderResult, Encoding, UTF_8};
+
+use crate::encoding::CodePage;
 
 /// Why a file isn't readable as text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -15,12 +17,6 @@ pub struct EncodingError {
     pub line: usize,
     pub what: String,
 }
-
-const UTF8_MARK: &[u8] = &[0xef, 0xbb, 0xbf];
-const UTF16_LE_MARK: &[u8] = &[0xff, 0xfe];
-const UTF16_BE_MARK: &[u8] = &[0xfe, 0xff];
-const UTF32_LE_MARK: &[u8] = &[0xff, 0xfe, 0, 0];
-const UTF32_BE_MARK: &[u8] = &[0, 0, 0xfe, 0xff];
 
 /// Reads and decodes a file.
 ///
@@ -36,65 +32,47 @@ pub fn read(path: &Path) -> io::Result<String> {
 /// # Errors
 /// The bytes are in another encoding, or damaged.
 pub fn decode(bytes: Vec<u8>) -> Result<String, EncodingError> {
-    if bytes.starts_with(UTF32_LE_MARK) || bytes.starts_with(UTF32_BE_MARK) {
-        return Err(EncodingError { line: 1, what: "the text is in UTF-32".to_owned() });
-    }
-    if let Some(rest) = bytes.strip_prefix(UTF16_LE_MARK) {
-        return utf16(rest, u16::from_le_bytes);
-    }
-    if let Some(rest) = bytes.strip_prefix(UTF16_BE_MARK) {
-        return utf16(rest, u16::from_be_bytes);
-    }
-    // ASCII characters in UTF-16 have a zero byte each, and a text in UTF-8 has none.
-    if let Some(zero) = bytes.iter().position(|byte| *byte == 0) {
+    let (encoding, mark_length) = Encoding::for_bom(&bytes).unwrap_or((UTF_8, 0));
+    let bytes = &bytes[mark_length..];
+    let mut decoder = encoding.new_decoder_without_bom_handling();
+    let most = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
+    let mut text = String::with_capacity(most.expect("the file fits into memory"));
+    let (result, _) = decoder.decode_to_string_without_replacement(bytes, &mut text, true);
+    // ASCII characters in UTF-16 and UTF-32 have zero bytes, which are valid in UTF-8.
+    if let Some(zero) = text.find('\0') {
         let what = match zero {
-            0 | 1 => "the text looks like UTF-16 without a byte-order mark",
+            0 | 1 => "the text looks like UTF-16 without a byte-order mark, or like UTF-32",
             _ => "a zero byte isn't text",
         };
-        return Err(EncodingError { line: line_of(&bytes[..zero]), what: what.to_owned() });
+        return Err(EncodingError { line: line_after(&text[..zero]), what: what.to_owned() });
     }
-    let text = String::from_utf8(bytes).map_err(|error| {
-        let valid = error.utf8_error().valid_up_to();
-        let byte = error.as_bytes()[valid];
-        let what = match CodePage::guess(error.as_bytes()) {
-            CodePage::Gbk => format!("the byte 0x{byte:02x} isn't text in UTF-8: the file looks like GBK"),
-            // This guess is only what is left.
-            CodePage::Windows1252 => format!("the byte 0x{byte:02x} isn't text in UTF-8"),
-        };
-        EncodingError { line: line_of(&error.as_bytes()[..valid]), what }
-    })?;
-    Ok(match text.as_bytes().strip_prefix(UTF8_MARK) {
-        Some(_) => text[UTF8_MARK.len()..].to_owned(),
-        None => text,
-    })
+    if result == DecoderResult::InputEmpty {
+        return Ok(text);
+    }
+    let what = if encoding == UTF_8 {
+        let byte = bytes[text.len()];
+        let is_gbk = CodePage::guess(bytes) == Some(CodePage::Gbk);
+        let hint = if is_gbk { ": the file looks like GBK" } else { "" };
+        format!("the byte 0x{byte:02x} isn't text in UTF-8{hint}")
+    } else {
+        "a character in UTF-16 is incomplete".to_owned()
+    };
+    Err(EncodingError { line: line_after(&text), what })
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, EncodingError> {
-    let (pairs, odd) = bytes.as_chunks::<2>();
-    let mut text = String::with_capacity(pairs.len());
-    for decoded in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
-        let character = decoded.map_err(|error| EncodingError {
-            line: line_of(text.as_bytes()),
-            what: format!("the unit 0x{:04x} isn't text in UTF-16", error.unpaired_surrogate()),
-        })?;
-        text.push(character);
-    }
-    if !odd.is_empty() {
-        let what = "the text in UTF-16 ends in the middle of a character".to_owned();
-        return Err(EncodingError { line: line_of(text.as_bytes()), what });
-    }
-    Ok(text)
-}
-
-/// The line on which the byte after `before` stands.
-fn line_of(before: &[u8]) -> usize {
-    1 + before.iter().filter(|byte| **byte == b'\n').count()
+/// The line on which the character after `before` stands.
+fn line_after(before: &str) -> usize {
+    1 + before.matches('\n').count()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const UTF8_MARK: &[u8] = &[0xef, 0xbb, 0xbf];
+    const UTF16_LE_MARK: &[u8] = &[0xff, 0xfe];
+    const UTF16_BE_MARK: &[u8] = &[0xfe, 0xff];
+    const UTF32_LE_MARK: &[u8] = &[0xff, 0xfe, 0, 0];
     const TEXT: &str = "name = \"café\"\r\nzone = \"日本 🏪\"\n";
 
     fn utf16_file(mark: &[u8], bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
@@ -124,7 +102,7 @@ mod tests {
         assert!(decode([UTF32_LE_MARK, b"a\0\0\0"].concat()).unwrap_err().what.contains("UTF-32"));
         let mut cut = utf16_file(UTF16_LE_MARK, u16::to_le_bytes);
         cut.pop();
-        assert!(decode(cut).unwrap_err().what.contains("middle of a character"));
+        assert!(decode(cut).unwrap_err().what.contains("UTF-16 is incomplete"));
         let lone = [UTF16_LE_MARK, &[b'\n', 0, 0x00, 0xd8, b'a', 0]].concat();
         assert_eq!(decode(lone).unwrap_err().line, 2);
     }

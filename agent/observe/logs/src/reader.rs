@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use holdfast_common::encoding::{Decoder, Encoding};
+use holdfast_common::encoding::{self, CodePage, Decoder};
 use holdfast_common::terminal::{LineEnd, Splitter, Steps};
 
 use crate::records::{Format, Records, TimeNotes};
@@ -26,9 +26,8 @@ impl Reader {
 
     /// For the middle of a log that begins with `head`. The first piece must begin with a character.
     pub fn after(head: &[u8]) -> Reader {
-        let encoding = Encoding::detect(head);
-        let decoder = if encoding == Encoding::Utf8 { Decoder::default() } else { Decoder::of(encoding) };
-        Reader { decoder, records: Records::after(&encoding.decode(head)), ..Reader::default() }
+        let records = Records::after(&encoding::decode(head));
+        Reader { decoder: Decoder::after(head), records, ..Reader::default() }
     }
 
     /// Adds the lines that these bytes end to `lines`. Of a progress bar, only the last step is added.
@@ -53,14 +52,14 @@ impl Reader {
 
     pub(crate) fn finish_each(&mut self, emit: &mut dyn FnMut(&str, LineEnd)) {
         let mut split = |text: &str| self.splitter.push(text, emit);
-        self.records.push(&with_plain_spaces(self.decoder.finish().into(), self.is_verbatim), &mut split);
+        self.records.push(&with_plain_spaces(self.decoder.finish(&[]), self.is_verbatim), &mut split);
         self.records.finish(&mut split);
         self.splitter.finish(emit);
     }
 
     /// The name of the code page that was guessed.
     pub(crate) fn guessed_encoding(&self) -> Option<&'static str> {
-        self.decoder.code_page().map(holdfast_common::code_page::CodePage::name)
+        self.decoder.code_page().map(CodePage::name)
     }
 
     pub(crate) fn time_notes(&self) -> TimeNotes {

@@ -5,7 +5,7 @@ use crate::{
     streams::{Slot, Stream, Streams},
 };
 use cluster_core::time::WallTime;
-use holdfast_common::{clock, encoding::Encoding, terminal};
+use holdfast_common::{clock, encoding::CodePage, terminal};
 use holdfast_export::{
     Batch, Counters, Export, Record, Records, Source,
     receiver::journald,
@@ -218,24 +218,23 @@ fn header(text: &str, found_at: WallTime) -> (WallTime, Option<Level>) {
 /// The lines with their offsets, and the offset after them. The last line may lack its end: it is left for the next time
 /// unless it is very long, or its program has written nothing for a while.
 fn split(chunk: &Chunk, most: usize, is_idle: bool) -> (Vec<(u64, String)>, u64) {
-    let (mut lines, mut at, mut encoding) = (Vec::new(), 0, Encoding::Utf8);
+    let code_page = CodePage::guess(&chunk.bytes).unwrap_or_default();
+    let (mut lines, mut at) = (Vec::new(), 0);
     while at < chunk.bytes.len() && lines.len() < most {
         let rest = &chunk.bytes[at..];
         let rest = &rest[..rest.len().min(MESSAGE_BYTES)];
         let is_all = chunk.offset + chunk.bytes.len() as u64 >= chunk.end;
-        let line = encoding.first_line(rest);
-        encoding = line.map_or_else(|| Encoding::detect(rest), |(encoding, _)| encoding);
-        let taken = match line {
-            Some((_, end)) => end,
+        let taken = match rest.iter().position(|byte| *byte == b'\n') {
+            Some(end) => end + 1,
             None if rest.len() == MESSAGE_BYTES => {
-                let step = encoding.ends_of(b'\r', rest).last();
-                step.unwrap_or_else(|| if encoding == Encoding::Utf8 { division(rest) } else { rest.len() })
+                let step = rest.iter().rposition(|byte| *byte == b'\r');
+                step.map_or_else(|| division(rest), |end| end + 1)
             }
             None if is_idle && is_all => rest.len(),
             None => break,
         };
         // Lines that overwrite each other get the following offsets, so that their ids differ.
-        let written = terminal::lines(&encoding.decode(&rest[..taken]));
+        let written = terminal::lines(&code_page.decode(&rest[..taken]));
         lines.extend((chunk.offset + at as u64..).zip(written).filter(|(_, line)| !line.trim().is_empty()));
         at += taken;
     }
@@ -337,14 +336,19 @@ mod tests {
     }
 
     #[test]
-    fn utf_16_is_decoded() {
+    fn other_encodings_are_readable() {
+        let texts = |bytes: Vec<u8>| -> Vec<String> {
+            let (found, _) = split(&Chunk { offset: 0, end: bytes.len() as u64, bytes }, 9, true);
+            found.into_iter().map(|(_, line)| line).collect()
+        };
+        assert_eq!(texts(b"start\n\xc1\xac\xbd\xd3\xca\xa7\xb0\xdc\n".into()), ["start", "连接失败"]);
+        assert_eq!(texts(b"Gr\xf6\xdfe\ncaf\xc3\xa9\n".into()), ["Größe", "café"]);
+        // UTF-16 keeps its ASCII characters.
         for unit in [u16::to_le_bytes, u16::to_be_bytes] {
-            let utf16 = "\u{feff}one\r\n\r\nerror: 磁盘上\r\n".encode_utf16().flat_map(unit);
-            let bytes: Vec<u8> = b"start\n".iter().copied().chain(utf16).collect();
-            let (found, _) = split(&Chunk { offset: 0, end: bytes.len() as u64, bytes }, 9, false);
+            let utf16 = "\u{feff}one\r\n\r\nerror: full\r\n".encode_utf16().flat_map(unit);
             assert_eq!(
-                found.iter().map(|(_, line)| line).collect::<Vec<_>>(),
-                ["start", "one", "error: 磁盘上"]
+                texts(b"start\n".iter().copied().chain(utf16).collect()),
+                ["start", "one", "error: full"]
             );
         }
     }

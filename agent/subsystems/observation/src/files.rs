@@ -2,7 +2,7 @@
 
 use crate::stream::{Output, Stream};
 use cluster_core::time::WallTime;
-use holdfast_common::encoding::{Encoding, SAMPLE_BYTES};
+use holdfast_common::encoding;
 use holdfast_logs::{Reader, Rules};
 use std::{
     fs::File,
@@ -14,6 +14,8 @@ use std::{
 
 /// The most that is read of a file each second. What exceeds it is skipped.
 const READ_MAX: u64 = 256 * 1024;
+/// How much of the beginning of a file is kept. It shows the encoding, and the header of a table.
+const HEAD_BYTES: usize = 512;
 /// How long a file is followed after it was renamed.
 const OLD_FOR: Duration = Duration::from_secs(60);
 
@@ -97,7 +99,7 @@ impl Followed {
 impl Open {
     fn read(&mut self, lines: &mut Vec<String>) -> std::io::Result<()> {
         let length = self.file.metadata()?.len();
-        let mut head = vec![0; SAMPLE_BYTES];
+        let mut head = vec![0; HEAD_BYTES];
         let read = self.file.read_at(&mut head, 0)?;
         head.truncate(read);
         if !head.starts_with(&self.head) {
@@ -109,7 +111,7 @@ impl Open {
             (self.offset, self.reader) = (length - READ_MAX, None);
         }
         let reader = self.reader.get_or_insert_with(|| {
-            if Encoding::detect(&self.head) != Encoding::Utf8 {
+            if encoding::is_utf_16(&self.head) {
                 self.offset -= self.offset % 2;
             }
             if self.offset == 0 { Reader::default() } else { Reader::after(&self.head) }
@@ -170,9 +172,8 @@ mod tests {
 
     #[test]
     fn utf_16_is_read_from_the_middle_and_after_a_rotation() {
-        for (unit, mark) in
-            [u16::to_le_bytes, u16::to_be_bytes].into_iter().flat_map(|u| [(u, ""), (u, "\u{feff}")])
-        {
+        let mark = "\u{feff}";
+        for unit in [u16::to_le_bytes, u16::to_be_bytes] {
             let encode = |text: &str| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
             let directory = tempfile::tempdir().unwrap();
             let path = directory.path().join("errorlog");
@@ -189,6 +190,20 @@ mod tests {
             fs::write(&path, "in UTF-8\n").unwrap();
             files.0[0].read_new(&mut lines).unwrap();
             assert_eq!(lines, ["磁盘已满", "03:04:06 new file", "in UTF-8"]);
+        }
+    }
+
+    #[test]
+    fn utf_16_without_a_mark_keeps_its_ascii_characters() {
+        for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+            let directory = tempfile::tempdir().unwrap();
+            let path = directory.path().join("errorlog");
+            let (mut files, mut lines) = (LogFiles::new(vec![path.clone()]), Vec::new());
+            assert!(files.0[0].read_new(&mut lines).is_err());
+            let written: Vec<u8> = "Server starts\r\ndisk full\r\n".encode_utf16().flat_map(unit).collect();
+            fs::write(&path, written).unwrap();
+            files.0[0].read_new(&mut lines).unwrap();
+            assert_eq!(lines, ["Server starts", "disk full"]);
         }
     }
 }

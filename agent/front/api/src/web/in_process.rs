@@ -193,6 +193,6 @@ impl Client {
             // The last line is sent whole, however long it is.
             bytes.drain(..bytes.len().saturating_sub(usize::try_from(tail_bytes).unwrap_or(usize::MAX)));
         }
-        Ok(terminal::plain(&encoding::decode_tail(&bytes)))
+        Ok(terminal::plain(&encoding::decode(&bytes)))
     }
 }

@@ -1,6 +1,6 @@
 //! Recognises files that aren't text.
 
-use holdfast_common::encoding::Encoding;
+use holdfast_common::encoding;
 
 /// Bytes at the start of a file that are examined.
 const MAX_HEAD: usize = 8 * 1024;
@@ -29,7 +29,10 @@ pub fn describe_binary(head: &[u8]) -> Option<&'static str> {
         return Some("is a tar archive: unpack it");
     }
     let head = &head[..head.len().min(MAX_HEAD)];
-    let text = Encoding::detect(head).decode(head);
+    if let Some(text) = describe_unmarked_utf_16(head) {
+        return Some(text);
+    }
+    let text = encoding::decode(head);
     // A crash or a rotation leaves zeros in a log, and a terminal's output has the others.
     let is_control = |c: &char| *c < ' ' && !matches!(c, '\0' | '\u{7}'..='\r' | '\u{1b}');
     let (count, kinds) = text
@@ -38,4 +41,20 @@ pub fn describe_binary(head: &[u8]) -> Option<&'static str> {
         .fold((0, 0u32), |(count, kinds), c| (count + 1, kinds | 1 << u32::from(c)));
     (kinds.count_ones() > MAX_CONTROL_KINDS && count * 25 > text.chars().filter(|&c| c != '\0').count())
         .then_some("is a binary file: export it as text, CSV or JSON")
+}
+
+/// In UTF-16, each ASCII character has a zero byte, always on the same side.
+fn describe_unmarked_utf_16(head: &[u8]) -> Option<&'static str> {
+    let units: &[[u8; 2]] = head.as_chunks().0;
+    let is_frequent =
+        |is_ascii: fn(&&[u8; 2]) -> bool| units.iter().filter(is_ascii).count() * 3 > units.len();
+    if encoding::is_utf_16(head) {
+        None
+    } else if is_frequent(|unit| matches!(unit, [b' '..=b'~', 0])) {
+        Some("looks like UTF-16 without a byte-order mark: convert it with `iconv -f UTF-16LE -t UTF-8`")
+    } else if is_frequent(|unit| matches!(unit, [0, b' '..=b'~'])) {
+        Some("looks like UTF-16 without a byte-order mark: convert it with `iconv -f UTF-16BE -t UTF-8`")
+    } else {
+        None
+    }
 }

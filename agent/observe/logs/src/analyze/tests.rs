@@ -55,9 +55,8 @@ fn reads_any_encoding() {
     let big: Vec<u8> =
         "\u{feff}".encode_utf16().chain(TEXT.encode_utf16()).flat_map(u16::to_be_bytes).collect();
     let windows = TEXT.replace('\n', "\r\n").into_bytes();
-    let (unmarked, returns) = (little[2..].to_vec(), TEXT.replace('\n', "\r").into_bytes());
+    let returns = TEXT.replace('\n', "\r").into_bytes();
     for (name, file) in [
-        ("no mark", unmarked),
         ("no-break spaces", TEXT.replace(' ', "\u{a0}").into_bytes()),
         ("returns", returns),
         ("mark", with_mark),
@@ -206,6 +205,15 @@ fn the_text_form_says_that_times_are_read_as_utc() {
         let report = analyze(format!("{time} app[1]: ready\n").as_bytes());
         assert_eq!(report.assumes_utc, expected, "{time}");
         assert_eq!(report.to_string().contains("are read as UTC"), expected, "{time}");
+    }
+}
+
+#[test]
+fn utf_16_without_a_mark_is_refused_with_the_remedy() {
+    for (unit, name) in [u16::to_le_bytes, u16::to_be_bytes].into_iter().zip(["UTF-16LE", "UTF-16BE"]) {
+        let marked: Vec<u8> = "\u{feff}".encode_utf16().chain(TEXT.encode_utf16()).flat_map(unit).collect();
+        assert_eq!(super::describe_binary(&marked), None);
+        assert!(super::describe_binary(&marked[2..]).unwrap().contains(&format!("iconv -f {name}")));
     }
 }
 

@@ -128,7 +128,7 @@ proptest! {
         };
         let report = analyze();
         let ids = report.lines.as_ref().unwrap();
-        let is_utf16 = lines.iter().any(|line| line.starts_with(b"\xff\xfe") || line.starts_with(b"\xfe\xff") || line.contains(&0));
+        let is_utf16 = lines.first().is_some_and(|line| line.starts_with(b"\xff\xfe") || line.starts_with(b"\xfe\xff"));
         prop_assert!(is_utf16 || ids.len() == lines.len());
         prop_assert!(ids.iter().all(|&id| report.templates.iter().any(|template| template.id == id)));
         prop_assert!(!report.to_string().chars().any(|c| c.is_control() && c != '\n'));

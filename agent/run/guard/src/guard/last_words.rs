@@ -1,6 +1,6 @@
 //! Keeps the end of a process's output, from which messages quote the last lines.
 
-use holdfast_common::{encoding, terminal};
+use holdfast_common::terminal;
 
 /// How much output is kept. Longer lines are quoted from their middle.
 const KEPT_BYTES: usize = 4 << 10;
@@ -49,7 +49,9 @@ impl Tail {
 
     /// The lines that aren't empty, newest first, without white space at their ends.
     fn newest_lines(&self) -> impl Iterator<Item = String> {
-        let mut text = encoding::decode_tail(&self.bytes).into_owned();
+        // Only UTF-8 is read: the tables of other encodings are too large for a program that is locked in memory.
+        // Zero bytes are dropped first, so that a secret is also found in UTF-16.
+        let mut text = String::from_utf8_lossy(&self.bytes).trim_start_matches('\u{feff}').replace('\0', "");
         for hidden in &self.hidden {
             text = text.replace(hidden, HIDDEN);
         }
@@ -108,6 +110,8 @@ mod tests {
         let mut output = tail("+ login --token=s3cret-key admin");
         output.hide(&["s3cret-key".into()]);
         assert_eq!(output.quote(1, 200).as_deref(), Some("+ login --token=*** admin"));
+        output.push(&"\nwide s3cret-key".encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>());
+        assert_eq!(output.quote(1, 200).as_deref(), Some("wide ***"));
     }
 
     #[test]

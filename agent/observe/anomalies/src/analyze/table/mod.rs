@@ -18,11 +18,11 @@ mod unit;
 use super::{Decimal, Options};
 use columns::{Column, TimeColumns};
 use grid::Grid;
-use holdfast_common::encoding::Decoder;
+use holdfast_common::encoding::{CodePage, Decoder};
 use layout::Layout;
 use number::Surroundings;
 use series::{Groups, Timeline};
-use std::{borrow::Cow, collections::BTreeSet};
+use std::collections::BTreeSet;
 
 /// How many rows a table may have.
 pub const MAX_ROWS: usize = 10_000_000;
@@ -171,9 +171,8 @@ fn split(bytes: &[u8], notes: &mut Vec<String>) -> Result<Grid, InputError> {
         return Err(InputError::Table("this is a workbook or an archive: save the sheet as CSV".to_owned()));
     }
     let mut decoder = Decoder::default();
-    let (text, rest) = (decoder.push(bytes), decoder.finish());
-    let text = if rest.is_empty() { text } else { Cow::Owned(text.into_owned() + &rest) };
-    if let Some(name) = decoder.code_page().map(holdfast_common::code_page::CodePage::name) {
+    let text = decoder.finish(bytes);
+    if let Some(name) = decoder.code_page().map(CodePage::name) {
         notes.push(format!(
             "Text that isn't UTF-8 is read as {name}. If it is something else, convert it with iconv."
         ));
