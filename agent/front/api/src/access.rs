@@ -59,8 +59,7 @@ impl AccessService for AccessApi {
             let has_tls = self.0.backend.client_peers.tls().is_some();
             Ok(v1::GetAccessResponse { has_tls, ..reading.view(|view| show(view.ledger, &call.sender)) })
         };
-        let forward = |channel, request| async move { at(channel).get_access(request).await };
-        self.0.read(request, forward, answer).await
+        self.0.read(request, answer).await
     }
 
     /// Never forwarded: another agent would draw another secret if the request had to be sent again.

@@ -35,8 +35,7 @@ impl FailureService for Failures {
         let answer = |reading: &Reading<'_>, _: &Call, message: v1::ListFailuresRequest| {
             reading.view(|view| list(view, &message))
         };
-        let forward = |channel, request| async move { at(channel).list_failures(request).await };
-        self.0.read(request, forward, answer).await
+        self.0.read(request, answer).await
     }
 
     async fn get_failure(
@@ -46,8 +45,7 @@ impl FailureService for Failures {
         let answer = |_: &Reading<'_>, _: &Call, message: v1::GetFailureRequest| {
             Ok(v1::GetFailureResponse { failure: Some(self.show(message.id)?) })
         };
-        let forward = |channel, request| async move { at(channel).get_failure(request).await };
-        self.0.read(request, forward, answer).await
+        self.0.read(request, answer).await
     }
 
     async fn acknowledge_failure(
@@ -103,8 +101,7 @@ impl FailureService for Failures {
                 page::paginate_by_size(accounts, account_key, size, &message.page_token, Clone::clone)?;
             Ok(v1::ListAvailabilityResponse { availability: page.items, next_page_token: page.next })
         };
-        let forward = |channel, request| async move { at(channel).list_availability(request).await };
-        self.0.read(request, forward, answer).await
+        self.0.read(request, answer).await
     }
 }
 

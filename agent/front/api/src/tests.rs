@@ -51,18 +51,13 @@ fn spec(name: &str) -> v1::WorkloadSpec {
 }
 
 #[tokio::test]
-async fn follower_forwards_requests_to_the_leader() {
+async fn follower_forwards_changes_to_the_leader() {
     let stage = TestCluster::healthy();
     let replica = SharedLedger::of(&stage);
     let leader = replica.agent(1, stage.live.clone());
     let at = leader.serve().await;
     let asked = replica.agent(2, follower(&stage, &at));
     let channel = channel(&asked.serve().await).await;
-
-    let status = ClusterServiceClient::new(channel.clone()).get_status(v1::GetStatusRequest {}).await;
-    let status = status.unwrap().into_inner();
-    assert!(status.consistent);
-    assert_eq!((status.observed_by.as_str(), status.leader.as_deref()), ("n2", Some("n1")));
 
     let mut workloads = WorkloadServiceClient::new(channel.clone());
     let mut apply =
@@ -77,8 +72,8 @@ async fn follower_forwards_requests_to_the_leader() {
     let again = workloads.apply_workloads(apply).await.unwrap().into_inner().changes.remove(0);
     assert_eq!((again.action(), again.version), (v1::PlanAction::Unchanged, done.version));
 
-    let missing = v1::GetWorkloadRequest { name: "nope".into() };
-    let error = workloads.get_workload(missing).await.unwrap_err();
+    let missing = v1::DeleteWorkloadRequest { name: "nope".into() };
+    let error = workloads.delete_workload(missing).await.unwrap_err();
     assert_eq!((error.code(), reason(&error).as_str()), (Code::NotFound, "WORKLOAD_NOT_FOUND"));
 
     let test = v1::TestChannelRequest { channel: "nope".into() };
@@ -206,11 +201,8 @@ async fn an_answer_contains_the_change_though_another_agent_has_written_it() {
 #[tokio::test]
 async fn without_a_leader_status_and_nodes_are_answered_locally() {
     let stage = TestCluster::healthy();
-    // A port that accepts and never answers.
-    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = silent.local_addr().unwrap().to_string();
     let cut_off = ClusterSnapshot { leader: None, is_leader: false, ..stage.live.clone() };
-    for live in [follower(&stage, &address), follower(&stage, "127.0.0.1:1"), cut_off] {
+    for live in [follower(&stage, "127.0.0.1:1"), cut_off] {
         let asked = SharedLedger::of(&stage).agent(2, live);
         let channel = channel(&asked.serve().await).await;
         let begun = Instant::now();
@@ -258,7 +250,8 @@ async fn number_of_hops_is_limited() {
     one.live.send_replace(Arc::new(follower(&stage, &at_two)));
     two.live.send_replace(Arc::new(follower(&stage, &at_one)));
     let mut workloads = WorkloadServiceClient::new(channel(&at_one).await);
-    let error = workloads.list_workloads(v1::ListWorkloadsRequest::default()).await.unwrap_err();
+    let delete = v1::DeleteWorkloadRequest { name: "counter".into() };
+    let error = workloads.delete_workload(delete).await.unwrap_err();
     assert_eq!((error.code(), reason(&error).as_str()), (Code::Unavailable, "LEADER_UNREACHABLE"));
     assert!(error.metadata().contains_key(crate::errors::LEADER_METADATA), "{error:?}");
     assert!(error.message().contains("forwarded too often"), "{}", error.message());
@@ -354,10 +347,8 @@ async fn long_commands_and_alerts_are_split_into_pages() {
             runbook: None,
         });
     }
-    let replica = SharedLedger::of(&stage);
-    let leader = replica.agent(1, stage.live.clone());
-    let at = leader.serve().await;
-    let channel = channel(&replica.agent(2, follower(&stage, &at)).serve().await).await;
+    let leader = SharedLedger::of(&stage).agent(1, stage.live.clone());
+    let channel = channel(&leader.serve().await).await;
 
     let mut workloads = WorkloadServiceClient::new(channel.clone());
     for ten in 0..20 {

@@ -60,8 +60,7 @@ impl AlertService for Alerts {
                 Ok(v1::ListAlertsResponse { alerts: page.items, next_page_token: page.next })
             })
         };
-        let forward = |channel, request| async move { alert_service(channel).list_alerts(request).await };
-        self.0.read(request, forward, answer).await
+        self.0.read(request, answer).await
     }
 
     async fn apply_alerting(
@@ -97,8 +96,7 @@ impl AlertService for Alerts {
                 .read(|ledger| plan::apply_to_copy(ledger, &call.sender.name, applied).map(drop))?;
             Ok(v1::PlanAlertingResponse { result: Some(result) })
         };
-        let forward = |channel, request| async move { alert_service(channel).plan_alerting(request).await };
-        self.0.read(request, forward, answer).await
+        self.0.read(request, answer).await
     }
 
     async fn examine_rules(

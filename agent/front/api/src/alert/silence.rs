@@ -93,8 +93,7 @@ pub async fn list(
             Ok(v1::ListSilencesResponse { silences: page.items, next_page_token: page.next })
         })
     };
-    let forward = |channel, request| async move { alert_service(channel).list_silences(request).await };
-    api.read(request, forward, answer).await
+    api.read(request, answer).await
 }
 
 fn not_found(id: &str) -> Status {

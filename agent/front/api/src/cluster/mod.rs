@@ -55,8 +55,7 @@ impl ClusterService for ClusterApi {
         request: Request<v1::ListNodesRequest>,
     ) -> Result<Response<v1::ListNodesResponse>, Status> {
         let answer = |reading: &Reading<'_>, message| nodes(reading, &message);
-        let forward = |channel, request| async move { at(channel).list_nodes(request).await };
-        self.0.read_or_stale(request, forward, answer).await
+        self.0.read_or_stale(request, answer).await
     }
 
     async fn get_node(
@@ -70,8 +69,7 @@ impl ClusterService for ClusterApi {
             let node = node.ok_or_else(|| errors::node_not_found(&message.node))?;
             Ok(v1::GetNodeResponse { node: Some(v1::Node { stale: reading.stale, ..node }) })
         };
-        let forward = |channel, request| async move { at(channel).get_node(request).await };
-        self.0.read_or_stale(request, forward, answer).await
+        self.0.read_or_stale(request, answer).await
     }
 
     async fn drain_node(
@@ -153,8 +151,7 @@ impl ClusterService for ClusterApi {
     ) -> Result<Response<v1::GetProfileResponse>, Status> {
         let answer =
             |reading: &Reading<'_>, _: &Call, _| Ok(reading.view(|view| profile::describe(view.ledger)));
-        let forward = |channel, request| async move { at(channel).get_profile(request).await };
-        self.0.read(request, forward, answer).await
+        self.0.read(request, answer).await
     }
 
     async fn set_profile(
@@ -269,12 +266,7 @@ impl ClusterApi {
         request: Request<v1::GetStatusRequest>,
     ) -> Result<Response<Bytes>, Status> {
         let answer = |reading: &Reading<'_>, _| Ok(self.status(reading));
-        let forward = |channel, request| async move {
-            let mut answer = at(channel).get_status(request).await?;
-            self.add_local_notes(answer.get_mut());
-            Ok(answer.map(|status| status.encode_to_vec().into()))
-        };
-        self.0.read_or_stale(request, forward, answer).await
+        self.0.read_or_stale(request, answer).await
     }
 
     fn scheduling(&self, node: &str) -> Option<Scheduling> {
@@ -358,8 +350,6 @@ fn check_age(reading: &Reading<'_>) -> Result<(), Status> {
 }
 
 fn insert_reason(status: &mut v1::GetStatusResponse, position: usize, reason: &Text) {
-    // An older leader sends no facts.
-    status.reasons_facts.resize_with(status.reasons.len(), v1::Fact::default);
     status.reasons_facts.insert(position, facts::of(reason).unwrap_or_default());
     status.reasons.insert(position, reason.to_string());
 }

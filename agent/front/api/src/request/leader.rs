@@ -72,8 +72,7 @@ impl Api {
             *before = self.risks();
             handle(call, message).await
         };
-        let mut response =
-            self.wait_and_route(call, message, forward, handle, errors::is_without_leader).await?;
+        let mut response = self.route(call, message, forward, handle, errors::is_without_leader).await?;
         if let Some(before) = baseline {
             warnings::copy(&self.warnings_since(&before), response.metadata_mut());
         }
@@ -96,10 +95,11 @@ impl Api {
     {
         Call::check_origin(&request, &self.backend)?;
         let call = Call::of(&request, &self.backend);
-        self.wait_and_route(call, request.into_inner(), forward, handle, errors::met_no_leader).await
+        self.route(call, request.into_inner(), forward, handle, errors::met_no_leader).await
     }
 
-    async fn wait_and_route<Q, A, Forward, Handle, ForwardFuture, HandleFuture>(
+    /// `is_worth_repeating`: whether the request is sent again after this error.
+    async fn route<Q, A, Forward, Handle, ForwardFuture, HandleFuture>(
         &self,
         call: Call,
         message: Q,
@@ -117,25 +117,6 @@ impl Api {
         if call.hops == 0 {
             self.wait_for_leader(call.remaining().min(LEADER_WAIT)).await;
         }
-        self.route(call, message, forward, handle, is_worth_repeating).await
-    }
-
-    /// `is_worth_repeating`: whether the request is sent again after this error.
-    pub(crate) async fn route<Q, A, Forward, Handle, ForwardFuture, HandleFuture>(
-        &self,
-        call: Call,
-        message: Q,
-        forward: Forward,
-        handle: Handle,
-        is_worth_repeating: fn(&Status) -> bool,
-    ) -> Result<Response<A>, Status>
-    where
-        Q: Clone,
-        Forward: Fn(Channel, Request<Q>) -> ForwardFuture,
-        ForwardFuture: Future<Output = Result<Response<A>, Status>>,
-        Handle: FnOnce(Call, Q) -> HandleFuture,
-        HandleFuture: Future<Output = Result<A, Status>>,
-    {
         let mut give_up_at = None;
         loop {
             let remaining = call.remaining();

@@ -15,7 +15,6 @@ use holdfast_peer::read_index::LeaderReport;
 use holdfast_proto::{STALE_METADATA, v1};
 use prost::{Message as _, bytes::Bytes};
 use std::{
-    future::Future,
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
@@ -23,7 +22,7 @@ use std::{
     time::Duration,
 };
 use tokio::time;
-use tonic::{Code, Request, Response, Status, transport::Channel};
+use tonic::{Code, Request, Response, Status};
 
 /// How long the dashboard waits for a change that another agent has written.
 const SHOWN_APPLIED_WITHIN: Duration = Duration::from_secs(1);
@@ -110,67 +109,33 @@ impl Reading<'_> {
     }
 }
 
-/// Why a read can't be answered from this agent's ledger.
-enum Unconfirmed {
-    /// The leader must answer itself.
-    OlderLeader,
-    Failed(Status),
-}
-
 impl Api {
-    /// Answers a request from this agent's ledger, with everything that was committed before. `forward` sends it to a
-    /// leader of an older version.
-    pub async fn read<Q, A, Forward, ForwardFuture>(
+    /// Answers a request from this agent's ledger, with everything that was committed before.
+    pub async fn read<Q, A>(
         &self,
         request: Request<Q>,
-        forward: Forward,
-        answer: impl Fn(&Reading<'_>, &Call, Q) -> Result<A, Status> + Send + Sync,
-    ) -> Result<Response<A>, Status>
-    where
-        Q: Clone,
-        Forward: Fn(Channel, Request<Q>) -> ForwardFuture,
-        ForwardFuture: Future<Output = Result<Response<A>, Status>>,
-    {
+        answer: impl FnOnce(&Reading<'_>, &Call, Q) -> Result<A, Status> + Send,
+    ) -> Result<Response<A>, Status> {
         Call::check_origin(&request, &self.backend)?;
         let call = Call::of(&request, &self.backend);
-        let message = request.into_inner();
-        match self.confirm_within(&call, LEADER_WAIT).await {
-            Ok(read) => answer(&self.reading(read), &call, message).map(Response::new),
-            Err(Unconfirmed::Failed(status)) => Err(status),
-            Err(Unconfirmed::OlderLeader) => self.forward_read(call, message, forward).await,
-        }
+        let read = self.confirm_within(&call, LEADER_WAIT).await?;
+        answer(&self.reading(read), &call, request.into_inner()).map(Response::new)
     }
 
     /// As [`Api::read`]. If the leader doesn't confirm the state in time, the answer may be old, and says so.
-    pub async fn read_or_stale<Q, A, Forward, ForwardFuture>(
+    pub async fn read_or_stale<Q, A>(
         &self,
         request: Request<Q>,
-        forward: Forward,
-        answer: impl Fn(&Reading<'_>, Q) -> Result<A, Status> + Send + Sync,
-    ) -> Result<Response<A>, Status>
-    where
-        Q: Clone,
-        Forward: Fn(Channel, Request<Q>) -> ForwardFuture,
-        ForwardFuture: Future<Output = Result<Response<A>, Status>>,
-    {
+        answer: impl FnOnce(&Reading<'_>, Q) -> Result<A, Status> + Send,
+    ) -> Result<Response<A>, Status> {
         Call::check_origin(&request, &self.backend)?;
         let mut call = Call::of(&request, &self.backend);
-        let is_first = call.hops == 0;
         self.limit_for_stale(&mut call);
         let message = request.into_inner();
-        let failed = match self.confirm_within(&call, Duration::ZERO).await {
-            Ok(read) => return answer(&self.reading(read), message).map(Response::new),
-            Err(Unconfirmed::Failed(status)) => status,
-            Err(Unconfirmed::OlderLeader) => match self.forward_read(call, message.clone(), forward).await {
-                Err(status) if is_unanswered(&status) || self.is_refused(&status) => status,
-                answer => return answer,
-            },
-        };
-        // Only the agent that the client asked falls back to its own state.
-        if !is_first {
-            return Err(failed);
+        match self.confirm_within(&call, Duration::ZERO).await {
+            Ok(read) => answer(&self.reading(read), message).map(Response::new),
+            Err(_) => answer(&self.stale_reading(), message).map(|answer| self.mark_stale(answer)),
         }
-        answer(&self.stale_reading(), message).map(|answer| self.mark_stale(answer))
     }
 
     /// For answers that rest on this agent's ledger in any case. Waits until the ledger is current, if the leader can be
@@ -202,30 +167,25 @@ impl Api {
 
     /// Returns once this agent's ledger has everything that was committed before this call.
     pub async fn confirm(&self, call: &Call) -> Result<(), Status> {
-        match self.confirm_within(call, LEADER_WAIT).await {
-            Ok(_) => Ok(()),
-            Err(Unconfirmed::Failed(status)) => Err(status),
-            Err(Unconfirmed::OlderLeader) => Err(errors::no_leader()),
-        }
+        self.confirm_within(call, LEADER_WAIT).await.map(drop)
     }
 
     /// `leaderless`: how long to go on without a leader that can be reached.
-    async fn confirm_within(&self, call: &Call, leaderless: Duration) -> Result<ConfirmedRead, Unconfirmed> {
+    async fn confirm_within(&self, call: &Call, leaderless: Duration) -> Result<ConfirmedRead, Status> {
         let remaining = call.remaining();
         let give_up_at = time::Instant::now() + leaderless;
         loop {
             let confirmed = time::timeout_at(call.deadline, self.backend.raft.confirm_read()).await;
             let failed = match confirmed {
                 Ok(Ok(read)) => return Ok(read),
-                Ok(Err(ReadError::OlderLeader)) => return Err(Unconfirmed::OlderLeader),
                 Ok(Err(error)) => self.read_error(&error),
-                Err(_) => return Err(Unconfirmed::Failed(too_slow(remaining))),
+                Err(_) => return Err(too_slow(remaining)),
             };
             // A leader that was elected just now can't lead yet.
             let is_awaited = self.live().leader.is_some() && errors::met_no_leader(&failed);
             let until = if is_awaited { call.deadline } else { give_up_at.min(call.deadline) };
             if time::Instant::now() + ASK_AGAIN >= until {
-                return Err(Unconfirmed::Failed(failed));
+                return Err(failed);
             }
             let mut live = self.backend.live.clone();
             live.mark_unchanged();
@@ -241,22 +201,6 @@ impl Api {
             }
             ReadError::Refused(_) => errors::status(Code::PermissionDenied, "REFUSED", error.to_string()),
         }
-    }
-
-    async fn forward_read<Q, A, Forward, ForwardFuture>(
-        &self,
-        call: Call,
-        message: Q,
-        forward: Forward,
-    ) -> Result<Response<A>, Status>
-    where
-        Q: Clone,
-        Forward: Fn(Channel, Request<Q>) -> ForwardFuture,
-        ForwardFuture: Future<Output = Result<Response<A>, Status>>,
-    {
-        // This agent leads by now. The client may ask again.
-        let leads = |_, _| async { Err(errors::no_leader()) };
-        self.route(call, message, forward, leads, errors::is_without_leader).await
     }
 
     fn reading(&self, read: ConfirmedRead) -> Reading<'_> {
@@ -291,14 +235,4 @@ impl Api {
         let within = self.backend.timing.answer_within * 3 / 2;
         call.deadline = call.deadline.min(time::Instant::now() + within);
     }
-
-    /// Whether the leader refused this agent rather than the client: this node was removed, for example.
-    fn is_refused(&self, status: &Status) -> bool {
-        status.code() == Code::PermissionDenied && self.live().refusal.is_some()
-    }
-}
-
-/// Whether the leader couldn't answer.
-fn is_unanswered(status: &Status) -> bool {
-    matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded | Code::ResourceExhausted)
 }

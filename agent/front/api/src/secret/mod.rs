@@ -47,8 +47,7 @@ impl SecretService for SecretApi {
     ) -> Result<Response<v1::ListSecretsResponse>, Status> {
         let answer =
             |_: &Reading<'_>, _: &Call, _| Ok(v1::ListSecretsResponse { secrets: self.0.backend.read(list) });
-        let forward = |channel, request| async move { at(channel).list_secrets(request).await };
-        self.0.read(request, forward, answer).await
+        self.0.read(request, answer).await
     }
 
     async fn set_secret(

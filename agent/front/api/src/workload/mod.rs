@@ -84,8 +84,7 @@ impl WorkloadService for WorkloadApi {
             })?;
             Ok(v1::ListWorkloadsResponse { workloads: page.items, next_page_token: page.next })
         };
-        let forward = |channel, request| async move { at(channel).list_workloads(request).await };
-        self.0.read(request, forward, answer).await
+        self.0.read(request, answer).await
     }
 
     async fn get_workload(
@@ -95,8 +94,7 @@ impl WorkloadService for WorkloadApi {
         let answer = |_: &Reading<'_>, _: &Call, message: v1::GetWorkloadRequest| {
             Ok(v1::GetWorkloadResponse { workload: Some(self.show(&message.name)?) })
         };
-        let forward = |channel, request| async move { at(channel).get_workload(request).await };
-        self.0.read(request, forward, answer).await
+        self.0.read(request, answer).await
     }
 
     async fn stop_workload(
@@ -315,8 +313,7 @@ impl WorkloadService for WorkloadApi {
         let answer = |reading: &Reading<'_>, _: &Call, message: v1::ListDataRequest| {
             reading.view(|view| lineage::list(view.ledger, &message))
         };
-        let forward = |channel, request| async move { at(channel).list_data(request).await };
-        self.0.read(request, forward, answer).await
+        self.0.read(request, answer).await
     }
 
     async fn choose_data(
