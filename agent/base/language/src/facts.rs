@@ -42,7 +42,7 @@ pub fn text(english: &str, fact: Option<&Fact>) -> Text {
     Text::from_encoded(english.to_owned(), code.unwrap_or_default())
 }
 
-/// As [`text`], for a repeated field. Older agents send no facts.
+/// As [`text`], for a repeated field. A very large answer has no facts.
 #[must_use]
 pub fn texts(sentences: &[String], facts: &[Fact]) -> Vec<Text> {
     sentences.iter().enumerate().map(|(position, english)| text(english, facts.get(position))).collect()

@@ -14,7 +14,7 @@ const PROTOCOLS: [PortProtocol; 3] = [PortProtocol::Tcp, PortProtocol::Udp, Port
 pub(super) struct Ports {
     /// Port 0 is assigned when an instance is placed.
     pub numbers: BTreeMap<String, u16>,
-    /// Leaves out TCP, so that such ports need no newer feature level.
+    /// Leaves out TCP, which is the default.
     pub protocols: BTreeMap<String, PortProtocol>,
 }
 

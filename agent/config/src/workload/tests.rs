@@ -327,7 +327,7 @@ fn the_keys_for_stops_and_restarts_are_read_and_survive_the_message() {
     assert_eq!(image("docker.group = \"33\"").exec.group.as_deref(), Some("33"));
     assert_eq!(image("recovery.stop_all = false").recovery.own_stop_timeout_ms(), None);
     assert_eq!(image("recovery.stop_timeout = \"10s\"").recovery.own_stop_timeout_ms(), Some(10_000));
-    assert_eq!(read(&format!("{EXEC}recovery.stop_timeout = \"10s\"")), one(EXEC), "needs no feature level");
+    assert_eq!(read(&format!("{EXEC}recovery.stop_timeout = \"10s\"")), one(EXEC), "it is the default");
 }
 
 #[test]

@@ -92,7 +92,7 @@ impl FailureService for Failures {
         let answer = |reading: &Reading<'_>, _: &Call, message: v1::ListAvailabilityRequest| {
             let since = message.since.as_ref().map(wall_time);
             let accounts = reading.view(|view| view.availability(message.by(), since));
-            // Clients of the first release don't support pages. They get as much as fits in one message.
+            // Without a page size, the client gets as much as fits in one message.
             let size = match message.page_size {
                 0 => usize::MAX,
                 size => usize::try_from(size).unwrap_or(usize::MAX),

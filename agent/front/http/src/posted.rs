@@ -7,7 +7,7 @@
 
 use cluster_core::{
     alerting::EXTENSION_WORTH_MS,
-    ledger::{Alert, Body, Feature, Ledger, POSTED_PREFIX, Severity},
+    ledger::{Alert, Body, Ledger, POSTED_PREFIX, Severity},
     limits::{LABELS_MAX, NAME_BYTES, POSTED_LASTS_MAX_MS, SENTENCE_BYTES, clip},
     text::catalogue::ends,
     time::WallTime,
@@ -179,8 +179,6 @@ fn until(ends_at: Option<WallTime>, now: WallTime) -> WallTime {
 pub fn news(ledger: &Ledger, now: WallTime, posted: Vec<Posted>) -> Vec<Body> {
     let firing: BTreeMap<&str, (&Alert, WallTime)> =
         ledger.posted().map(|(alert, until)| (alert.dedup_key.as_str(), (alert, until))).collect();
-    // Older agents know neither `PostedEnded` nor earlier times.
-    let is_upgraded = ledger.may_use(Feature::PostedAlertEnds);
     let (mut entries, mut extended) = (Vec::new(), Vec::new());
     for alert in posted {
         let over = alert.until <= now;
@@ -190,22 +188,19 @@ pub fn news(ledger: &Ledger, now: WallTime, posted: Vec<Posted>) -> Vec<Body> {
                 // Resolved alerts are often posted without annotations.
                 let summary =
                     ends::MARKED_OVER.with(&[&clip(&known.summary, SENTENCE_BYTES - ": over".len())]);
-                let dedup_key = alert.dedup_key;
-                entries.push(if is_upgraded {
-                    Body::PostedEnded { dedup_key, ended_at: alert.until, summary }
-                } else {
-                    Body::AlertEnded { dedup_key, summary: summary.as_str().into() }
+                entries.push(Body::PostedEnded {
+                    dedup_key: alert.dedup_key,
+                    ended_at: alert.until,
+                    summary,
                 });
             }
             Some((_, good_until)) => {
-                let is_longer = alert.until > *good_until;
-                let by_ms = alert.until.0.abs_diff(good_until.0);
-                if by_ms > EXTENSION_WORTH_MS && (is_longer || is_upgraded) {
+                if alert.until.0.abs_diff(good_until.0) > EXTENSION_WORTH_MS {
                     extended.push((alert.dedup_key, alert.until));
                 }
             }
             None if over => {}
-            None => entries.push(raised(alert, is_upgraded)),
+            None => entries.push(raised(alert)),
         }
     }
     if !extended.is_empty() {
@@ -214,9 +209,8 @@ pub fn news(ledger: &Ledger, now: WallTime, posted: Vec<Posted>) -> Vec<Body> {
     entries
 }
 
-fn raised(alert: Posted, is_upgraded: bool) -> Body {
+fn raised(alert: Posted) -> Body {
     let Posted { name, severity, dedup_key, labels, summary, description, runbook, until, began_at } = alert;
-    let began_at = began_at.filter(|_| is_upgraded);
     Body::AlertPosted {
         name,
         severity,
@@ -226,7 +220,7 @@ fn raised(alert: Posted, is_upgraded: bool) -> Body {
         description,
         valid_until: until,
         began_at,
-        runbook: runbook.filter(|_| is_upgraded),
+        runbook,
     }
 }
 

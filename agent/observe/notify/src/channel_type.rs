@@ -42,8 +42,8 @@ pub struct ChannelType {
     pub opens_incidents: bool,
     /// The time limit of an attempt on a channel without a `timeout` of its own.
     pub timeout_ms: u64,
-    /// The lowest feature level at which all agents know this type: 1 for the types of the first release, and
-    /// today's value of `FEATURE_LEVEL` for a new one.
+    /// The lowest feature level at which all agents know this type: today's value of `FEATURE_LEVEL` for a new one.
+    /// It is stored with each channel and never changes, or an unchanged alerting file would count as a change.
     pub level: u16,
     pub sender: fn(&Settings<'_>) -> Result<Box<dyn Sender>, SettingError>,
 }

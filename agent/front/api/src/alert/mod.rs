@@ -18,7 +18,6 @@ use crate::{
     workload::plan,
 };
 use cluster_core::{
-    alerting::selector,
     ledger::{Body, LinkKey},
     limits::ALERTING_PARTS_MAX,
     text::catalogue::requests,
@@ -34,11 +33,8 @@ impl Alerts {
         &self,
         message: v1::ApplyAlertingRequest,
     ) -> Result<(Body, v1::ApplyAlertingResponse), Status> {
-        let mut config = alerting::from_wire(message)?;
-        let answer = self.0.backend.read(|ledger| {
-            alerting::add_traits(&mut config, ledger.next_level());
-            changes::answer(&ledger.alerting, &config)
-        });
+        let config = alerting::from_wire(message)?;
+        let answer = self.0.backend.read(|ledger| changes::answer(&ledger.alerting, &config));
         // The ledger keeps the first key that it gets.
         let link_key = config.ack_url.is_some().then(|| LinkKey(rand::random()));
         Ok((Body::AlertingApplied { config: Box::new(config), link_key }, answer))
@@ -74,13 +70,9 @@ impl AlertService for Alerts {
             Ok(answer)
         };
         let forward = |channel, request| async move { alert_service(channel).apply_alerting(request).await };
-        alerting::check_leader_level(
-            &self.0,
-            alerting::needed_level(request.get_ref()),
-            "some settings of this file's schedules or watchdog",
-        )?;
-        if request.get_ref().rules.iter().any(|rule| selector::has_labels(&rule.condition)) {
-            alerting::check_leader_level(&self.0, 3, "labels in metric(…)")?;
+        // The leader reports what is invalid.
+        if let Ok((applied, _)) = self.prepare(request.get_ref().clone()) {
+            self.0.check_upgraded(&applied)?;
         }
         self.0.change(request, forward, handle).await
     }

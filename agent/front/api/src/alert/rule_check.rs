@@ -87,7 +87,7 @@ fn exporting_nodes(ledger: &Ledger) -> BTreeSet<NodeId> {
     exporting.flat_map(rule_check::hosts).collect()
 }
 
-/// `None` if the node doesn't answer, or has an older version.
+/// `None` if the node doesn't answer.
 async fn absent_on(api: &Api, call: &Call, node: NodeId, rules: &[Rule]) -> Option<Absences> {
     if node == api.backend.identity.node {
         return Some(absent_here(api, rules).await);

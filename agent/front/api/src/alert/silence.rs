@@ -1,6 +1,5 @@
 //! Silences of `AlertService`: adds, ends and lists them. Checks a silence before it is written to the ledger.
 
-use super::alerting::check_leader_level;
 use crate::{
     errors::{self, invalid},
     request::{
@@ -53,10 +52,6 @@ pub async fn add(
         })
     };
     let forward = |channel, request| async move { alert_service(channel).add_silence(request).await };
-    let message = request.get_ref();
-    if message.starts_at.is_some() || message.ends_at.is_some() {
-        check_leader_level(api, 2, "a silence with a start or an end of its own")?;
-    }
     api.change(request, forward, handle).await
 }
 

@@ -121,7 +121,6 @@ impl ClusterService for ClusterApi {
         &self,
         request: Request<v1::StopClusterRequest>,
     ) -> Result<Response<v1::StopClusterResponse>, Status> {
-        self.0.check_upgraded(&Body::ClusterStopOrdered)?;
         let handle = async |call: Call, _: v1::StopClusterRequest| {
             let action = self.0.action(&call, |ledger| update_unless(ledger.cluster_stop.is_some()));
             self.0.write(&call, || Ok(Body::ClusterStopOrdered)).await?;
@@ -135,7 +134,6 @@ impl ClusterService for ClusterApi {
         &self,
         request: Request<v1::StartClusterRequest>,
     ) -> Result<Response<v1::StartClusterResponse>, Status> {
-        self.0.check_upgraded(&Body::ClusterStarted)?;
         let handle = async |call: Call, _: v1::StartClusterRequest| {
             let action = self.0.action(&call, |ledger| update_unless(ledger.cluster_stop.is_none()));
             self.0.write(&call, || Ok(Body::ClusterStarted)).await?;
@@ -158,13 +156,13 @@ impl ClusterService for ClusterApi {
         &self,
         request: Request<v1::SetProfileRequest>,
     ) -> Result<Response<v1::SetProfileResponse>, Status> {
-        let order = |profile: &str| Body::ProfileChanged(Step::Ordered { profile: profile.to_owned() });
-        self.0.check_upgraded(&order(&request.get_ref().profile))?;
         let handle = async |call: Call, message: v1::SetProfileRequest| {
             let profile = message.profile.as_str();
             let action =
                 self.0.action(&call, |ledger| update_unless(ledger.wanted_profile() == Some(profile)));
-            self.0.write(&call, || Ok(order(profile))).await?;
+            self.0
+                .write(&call, || Ok(Body::ProfileChanged(Step::Ordered { profile: profile.to_owned() })))
+                .await?;
             Ok(v1::SetProfileResponse { action })
         };
         let forward = |channel, request| async move { at(channel).set_profile(request).await };

@@ -56,17 +56,10 @@ impl DiagnosticsService for Diagnostics {
                 found.ok_or_else(|| errors::node_not_found(name))?
             }
         };
-        if message.only_outdated {
-            let report = cluster_core::ledger::Body::OutdatedFound { node, found: Vec::new() };
-            self.0
-                .backend
-                .read(|ledger| ledger.check_writable(&report))
-                .map_err(|why| errors::rejection(&why))?;
-            if node == me {
+        if node == me {
+            if message.only_outdated {
                 return self.examine_outdated().await.map(Response::new);
             }
-        }
-        if node == me {
             if let Some(search) = &message.only_packages {
                 return self.search_packages(search).await.map(Response::new);
             }
@@ -85,9 +78,6 @@ impl DiagnosticsService for Diagnostics {
         let message = v1::ExamineNodeRequest { node: node.to_string(), ..message };
         match timeout(call.remaining(), service.examine_node(call.forward_request(message))).await {
             Ok(Ok(answer)) => Ok(Response::new(answer.into_inner())),
-            Ok(Err(status)) if status.code() == Code::Unimplemented => {
-                Err(unreachable("its agent has an older version"))
-            }
             Ok(Err(status)) => Err(unreachable(status.message())),
             Err(_) => Err(unreachable(&format!("no answer within {}", span_of(call.remaining())))),
         }

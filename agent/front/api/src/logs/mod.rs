@@ -39,8 +39,8 @@ use std::{collections::BTreeMap, time::Duration};
 use tokio::time;
 use tonic::{Code, Status, transport::Channel};
 
-/// An older agent never ends a followed stream, nor does one with an outdated ledger. Once the instance has ended there,
-/// this much silence counts as the end.
+/// An agent with an outdated ledger doesn't end a followed stream. Once the instance has ended there, this much silence
+/// counts as the end.
 const QUIET: Duration = Duration::from_secs(1);
 /// How far the clock of the instance's next node may be behind this one.
 const CLOCKS_DIFFER_MS: u64 = 2_000;
@@ -81,7 +81,7 @@ pub async fn stream(api: &Api, call: Call, request: v1::StreamLogsRequest) -> Re
     if !is_plain {
         return Ok(items);
     }
-    // Such a client knows only chunks, and learns of a deletion by an error.
+    // A request without a selection gets only chunks, and an error if the workload is deleted.
     let name = request.name;
     let plain = move |message: v1::StreamLogsResponse| {
         future::ready(match message.end() {
@@ -150,7 +150,7 @@ struct Follower {
     /// The node that is read, or was read last.
     node: NodeId,
     items: Option<Items>,
-    /// Where to continue on each node that was read. Older agents send no offsets.
+    /// Where to continue on each node that was read.
     offsets: BTreeMap<NodeId, u64>,
     /// Set once `items` has the rest of the output.
     end: Option<v1::LogEnd>,
@@ -198,14 +198,11 @@ impl Follower {
         let Some(items) = &mut self.items else { return Ok(None) };
         let mut was_over = false;
         loop {
-            let has_offsets = self.offsets.contains_key(&self.node);
             match time::timeout(QUIET, items.next()).await {
                 // The node's copy of the ledger may be older than this one, so `reopen` decides about the end.
                 Ok(Some(Ok(message))) if message.end() != v1::LogEnd::Unspecified => return Ok(None),
                 Ok(Some(Ok(message))) => {
-                    if has_offsets || message.start.is_some() {
-                        self.offsets.insert(self.node, message.next_offset);
-                    }
+                    self.offsets.insert(self.node, message.next_offset);
                     return Ok(Some(message));
                 }
                 Ok(Some(Err(status))) if self.end.is_some() || !may_pass(&status) => return Err(status),
@@ -213,8 +210,7 @@ impl Follower {
                 Err(_) if self.end.is_some() => {}
                 Err(_) => {
                     let place = self.reader.target.locate(&self.reader.api);
-                    // An older agent follows a move by itself.
-                    let has_moved = has_offsets && place.node.is_some_and(|node| node != self.node);
+                    let has_moved = place.node.is_some_and(|node| node != self.node);
                     let is_over = place.end.is_some() || has_moved;
                     if is_over && was_over {
                         return Ok(None);
@@ -230,11 +226,6 @@ impl Follower {
         let place = self.reader.target.locate(&self.reader.api);
         let node = place.node.unwrap_or(self.node);
         let offset = self.offsets.get(&node).copied();
-        if place.end.is_some() && node == self.node && offset.is_none() {
-            // An older agent would repeat what it has sent.
-            self.end = place.end;
-            return Ok(());
-        }
         let since = WallTime(self.began_at.0.saturating_sub(CLOCKS_DIFFER_MS));
         let since = offset.is_none().then(|| timestamp(since));
         let selection = v1::LogSelection {

@@ -70,7 +70,7 @@ impl ChangeRequest for v1::SetSecretRequest {
     }
 }
 
-/// Gives the call and the message the same id, and notes what the message asks for. The message's own id is preferred.
+/// Moves the message's id, if it has one, into the call, and notes what the message asks for.
 pub fn identify<Q: ChangeRequest>(call: &mut Call, message: &mut Q) -> Result<(), Status> {
     let given = message.request_id().map(core::mem::take).unwrap_or_default();
     call.content = content_of(message);
@@ -81,10 +81,6 @@ pub fn identify<Q: ChangeRequest>(call: &mut Call, message: &mut Q) -> Result<()
         if id != RequestId(0) {
             call.request = id;
         }
-    }
-    // An agent of an older version knows only the field.
-    if let Some(field) = message.request_id() {
-        *field = call.request.to_string();
     }
     Ok(())
 }

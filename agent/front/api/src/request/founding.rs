@@ -1,8 +1,7 @@
 //! Delays changes to a new cluster until its founders have registered in the ledger.
 //!
-//! A cluster has a leader shortly before its nodes are registered. Until they are, the feature level is 1, and the
-//! cluster seems smaller than it is. A workload that is applied then gets the wrong kind of lease, and keeps it until
-//! it is restarted. A request that needs a higher feature level is refused.
+//! A cluster has a leader shortly before its nodes are registered. Until they are, the cluster seems smaller than it
+//! is. A workload that is applied then gets the wrong kind of lease, and keeps it until it is restarted.
 
 use super::{call::Call, leader::Api};
 use crate::view::ApiView;

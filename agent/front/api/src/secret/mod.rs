@@ -13,7 +13,7 @@ use crate::{
 };
 use cluster_core::{
     database::Database,
-    ledger::{Body, Bytes, Feature, Ledger, SecretChange, StoredSecret, Workload, is_secret_name},
+    ledger::{Body, Bytes, Ledger, SecretChange, StoredSecret, Workload, is_secret_name},
     limits::{PROJECT_SECRET_BYTES, PROJECT_SECRET_PREFIX, SECRET_BYTES},
     recovery::obstacles::why_unreadable,
     text::{
@@ -54,7 +54,6 @@ impl SecretService for SecretApi {
         &self,
         request: Request<v1::SetSecretRequest>,
     ) -> Result<Response<v1::SetSecretResponse>, Status> {
-        self.check_supported()?;
         let handle = async |call: Call, message| self.set(&call, message).await;
         let forward = |channel, request| async move { at(channel).set_secret(request).await };
         self.0.change(request, forward, handle).await
@@ -115,9 +114,8 @@ impl SecretApi {
         if !is_secret_name(name) {
             return Err(errors::invalid("INVALID", secrets::INVALID_NAME.with(&[name])));
         }
-        let may_be_large = name.starts_with(PROJECT_SECRET_PREFIX)
-            && self.0.backend.read(|ledger| ledger.may_use(Feature::LargeProjects));
-        let bytes_max = if may_be_large { PROJECT_SECRET_BYTES } else { SECRET_BYTES };
+        let bytes_max =
+            if name.starts_with(PROJECT_SECRET_PREFIX) { PROJECT_SECRET_BYTES } else { SECRET_BYTES };
         if !(1..=bytes_max).contains(&value.len()) {
             return Err(errors::invalid("INVALID", secrets::INVALID_SIZE.with(&[&(bytes_max >> 10)])));
         }
@@ -205,11 +203,6 @@ impl SecretApi {
     /// The entry gets an id of its own. With the client's id, a repeated request would leave no trace.
     async fn audit(&self, call: &Call, body: Body) -> Result<(), Status> {
         self.0.write_entry(call, new_request(), body).await.map(drop)
-    }
-
-    /// An older leader would only say that it doesn't know the method.
-    fn check_supported(&self) -> Result<(), Status> {
-        self.0.check_upgraded(&Body::SecretChanged(SecretChange::Deleted { name: String::new() }))
     }
 
     /// Without enforced roles, each certificate of another authority is an admin's and a node's.

@@ -4,7 +4,7 @@ use super::{ApiView, away::lease_to_wire};
 use cluster_core::{
     ids::NodeId,
     lease::LeaseKind,
-    ledger::{Feature, VOLUME_ABILITY, Workload},
+    ledger::{VOLUME_ABILITY, Workload},
     recovery::{
         lease_for,
         placement::{LEASE_ABILITY, is_candidate},
@@ -45,8 +45,7 @@ impl ApiView<'_> {
     #[must_use]
     pub fn partition_handling(&self, workload: &Workload) -> v1::PartitionHandling {
         let cannot_pause = |id: &NodeId| {
-            !self.ledger.has(Feature::Pausing)
-                || self.committed(*id).is_some_and(|node| node.profile.cannot_pause(&workload.spec.driver))
+            self.committed(*id).is_some_and(|node| node.profile.cannot_pause(&workload.spec.driver))
         };
         let hosts = self.present_or_possible_hosts(workload);
         let unconfined = workload.placed().filter(|placed| placed.unconfined).map(|placed| placed.node);

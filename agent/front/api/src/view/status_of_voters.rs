@@ -6,7 +6,7 @@ use super::{
 };
 use cluster_core::{
     ids::NodeId,
-    ledger::{Feature, Node, NodeState, Scheduling},
+    ledger::{Node, NodeState, Scheduling},
     text::catalogue::{general, status},
     voters::{self, REDUNDANT_VOTERS},
 };
@@ -80,7 +80,7 @@ impl ApiView<'_> {
         let eligible = alive.filter(|(_, node)| node.scheduling == Scheduling::Eligible).count();
         if voters::settings(self.ledger).count == 1 {
             verdict.reasons.push(status::VOTERS_LIMITED.text());
-        } else if eligible >= REDUNDANT_VOTERS && self.ledger.may_use(Feature::VoterChanges) {
+        } else if eligible >= REDUNDANT_VOTERS {
             verdict.add(v1::Health::Degraded, status::VOTES_PENDING.with(&[&voting]));
         } else {
             verdict.reasons.push(status::VOTERS_UNAVAILABLE.with(&[&voting]));

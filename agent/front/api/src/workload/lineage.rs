@@ -8,7 +8,7 @@ use crate::{
 use cluster_core::{
     database::{Database, volume::Volume},
     ids::NodeId,
-    ledger::{Body, Feature, Ledger, Node, NodeState, Role, RoleChange, WorkloadSpec},
+    ledger::{Body, Ledger, Node, NodeState, Role, RoleChange, WorkloadSpec},
     lineage::{
         Decision, Question, abandoned,
         listing::{self, Item, ItemKind, ItemState},
@@ -31,7 +31,7 @@ pub fn list(ledger: &Ledger, request: &v1::ListDataRequest) -> Result<v1::ListDa
     let is_unknown = |node: &&Node| {
         let has_problem = node.inventory.as_ref().is_some_and(|inventory| inventory.problem.is_some());
         let may_have_data = node.profile.role == Role::Member && node.state != NodeState::Left;
-        may_have_data && (has_problem || !node.is_there() || !ledger.may_use(Feature::Lineage))
+        may_have_data && (has_problem || !node.is_there())
     };
     let unknown_nodes =
         ledger.nodes.values().filter(is_unknown).map(|node| node.profile.name.clone()).collect();

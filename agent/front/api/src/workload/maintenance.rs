@@ -13,7 +13,7 @@ use tonic::Status;
 /// Hosts apply an entry a moment after the leader. The caller's next step may be to stop the service.
 const REACHES_HOSTS_WITHIN: Duration = Duration::from_secs(1);
 
-pub fn entry(message: &v1::SetMaintenanceRequest) -> Body {
+fn entry(message: &v1::SetMaintenanceRequest) -> Body {
     let workload = message.workload.clone();
     match message.for_ms {
         Some(for_ms) => Body::MaintenanceBegun { workload, for_ms },

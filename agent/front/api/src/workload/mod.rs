@@ -31,8 +31,8 @@ use crate::{
     view::answer_size::without_excess_facts,
 };
 use cluster_core::{
-    ledger::{Body, Feature, Ledger, LossScope, RehearsalChange, Reply, Workload},
-    text::catalogue::starts,
+    ids::Generation,
+    ledger::{Body, Ledger, LossScope, RehearsalChange, Reply, Workload},
 };
 use futures::{future, stream::BoxStream};
 use holdfast_config::workload::message::from_wire;
@@ -53,18 +53,8 @@ impl WorkloadService for WorkloadApi {
         &self,
         request: Request<v1::ApplyWorkloadsRequest>,
     ) -> Result<Response<v1::ApplyWorkloadsResponse>, Status> {
-        let readable = request.get_ref().specs.iter().filter_map(|spec| from_wire(spec).ok());
-        if readable.clone().any(|spec| spec.relabels_volumes())
-            && self
-                .0
-                .backend
-                .read(|ledger| ledger.cluster.is_some() && !ledger.may_use(Feature::RelabeledVolumes))
-        {
-            let why = starts::RELABEL_NEEDS_UPGRADE.text();
-            return Err(errors::status(Code::FailedPrecondition, "UPGRADE_UNFINISHED", why));
-        }
-        let newest = readable.max_by_key(|spec| spec.needed_level());
-        let specs = Vec::from_iter(newest.filter(|spec| spec.needed_level() >= 4));
+        // The leader reports what is invalid.
+        let specs = request.get_ref().specs.iter().filter_map(|spec| from_wire(spec).ok()).collect();
         self.0.check_upgraded(&Body::WorkloadsApplied { specs, if_version: None })?;
         let handle = async |call: Call, message: v1::ApplyWorkloadsRequest| self.apply(&call, message).await;
         let forward = |channel, request| async move { at(channel).apply_workloads(request).await };
@@ -147,20 +137,13 @@ impl WorkloadService for WorkloadApi {
         &self,
         request: Request<v1::RestartWorkloadRequest>,
     ) -> Result<Response<v1::RestartWorkloadResponse>, Status> {
-        let command = |v1::RestartWorkloadRequest { name, generation }| match generation
-            .map(cluster_core::ids::Generation)
-        {
-            Some(generation) => Body::InstanceRestartOrdered { name, generation },
-            None => Body::WorkloadRestarted { name },
-        };
-        if request.get_ref().generation.is_some() {
-            // An older leader would restart all instances.
-            self.0.check_upgraded(&command(request.get_ref().clone()))?;
-        }
-        let handle = async |call: Call, message: v1::RestartWorkloadRequest| {
-            let name = message.name.clone();
+        let handle = async |call: Call, v1::RestartWorkloadRequest { name, generation }| {
+            let command = match generation.map(Generation) {
+                Some(generation) => Body::InstanceRestartOrdered { name: name.clone(), generation },
+                None => Body::WorkloadRestarted { name: name.clone() },
+            };
             self.0.backend.read(|ledger| plan_abilities::check_restart(ledger, &name))?;
-            self.write_command(&call, &name, command(message)).await?;
+            self.write_command(&call, &name, command).await?;
             Ok(v1::RestartWorkloadResponse { workload: Some(self.show(&name)?) })
         };
         let forward = |channel, request| async move { at(channel).restart_workload(request).await };
@@ -171,7 +154,6 @@ impl WorkloadService for WorkloadApi {
         &self,
         request: Request<v1::ReloadWorkloadRequest>,
     ) -> Result<Response<v1::ReloadWorkloadResponse>, Status> {
-        self.0.check_upgraded(&Body::WorkloadReloaded { name: String::new() })?;
         let handle = async |call: Call, v1::ReloadWorkloadRequest { name }| {
             self.write_command(&call, &name, Body::WorkloadReloaded { name: name.clone() }).await?;
             Ok(v1::ReloadWorkloadResponse { workload: Some(self.show(&name)?) })
@@ -184,7 +166,6 @@ impl WorkloadService for WorkloadApi {
         &self,
         request: Request<v1::SetMaintenanceRequest>,
     ) -> Result<Response<v1::SetMaintenanceResponse>, Status> {
-        self.0.check_upgraded(&maintenance::entry(request.get_ref()))?;
         let handle = async |call: Call, message| maintenance::set(&self.0, &call, &message).await;
         let forward = |channel, request| async move { at(channel).set_maintenance(request).await };
         self.0.change(request, forward, handle).await
@@ -537,11 +518,7 @@ impl WorkloadApi {
         call: &Call,
         message: v1::ApplyWorkloadsRequest,
     ) -> Result<v1::ApplyWorkloadsResponse, Status> {
-        let (mut specs, if_version) = (specs::workloads(message.specs)?, message.if_version);
-        if self.0.backend.read(Ledger::next_level) < 3 {
-            // A released file may name the usual time, and must not have to wait for the end of an upgrade.
-            specs.iter_mut().for_each(|spec| spec.recovery.stop_timeout_is_set = false);
-        }
+        let (specs, if_version) = (specs::workloads(message.specs)?, message.if_version);
         let check = || {
             self.0.backend.read(|ledger| {
                 ledger.check_specs_bytes(&specs).map_err(|error| errors::rejection(&error))?;

@@ -6,8 +6,8 @@ use cluster_core::{
     database::volume::Volume,
     ids::{LogId, NodeId, RequestId},
     ledger::{
-        Body, Command, Feature, Kind, Ledger, Node, NodeState, Placement, Reply, Role, Slot, VolumeSpec,
-        WorkloadSpec, service_of_volume,
+        Body, Command, Kind, Ledger, Node, NodeState, Placement, Reply, Role, Slot, VolumeSpec, WorkloadSpec,
+        service_of_volume,
     },
     lineage::abandoned,
     protection::messages::{Notes, losses},
@@ -130,24 +130,16 @@ pub fn add_warnings(ledger: &Ledger, planned: &mut [v1::PlannedChange]) {
 /// `hosts` is the number of nodes that could have a copy.
 fn note_on_volume(volume: &Volume<'_>, hosts: usize) -> Option<String> {
     let (path, copies) = (&volume.spec.path, volume.spec.copies as usize);
-    let has_lineage = volume.copies.ledger.has(Feature::Lineage);
     let present_bytes =
         volume.report_of_primary().and_then(|report| report.usage).map(|usage| usage.size_bytes);
     if volume.service()?.spec.data_directory().is_none() {
         let host = volume.copies.ledger.node_name(volume.copies.roles.primary.as_ref()?.node);
         let require = &volume.service()?.spec.placement.require;
-        if has_lineage {
-            let may_stay =
-                volume.copies.ledger.node_by_name(&host).is_some_and(|(_, node)| fulfils(require, node));
-            let host = if may_stay { &host } else { "its next host" };
-            return Some(format!(
-                "its replication ends, so it stays on {host}, the only host with the files in {path}; with data.backup it could move"
-            ));
-        }
-        let mut nodes = volume.copies.ledger.nodes.values();
-        let can_move =
-            require.is_empty() || nodes.any(|node| node.profile.name != host && fulfils(require, node));
-        can_move.then(|| format!("{path} won't move with the service any more; it needs data.backup, or placement.require = \"name == '{host}'\""
+        let may_stay =
+            volume.copies.ledger.node_by_name(&host).is_some_and(|(_, node)| fulfils(require, node));
+        let host = if may_stay { &host } else { "its next host" };
+        Some(format!(
+            "its replication ends, so it stays on {host}, the only host with the files in {path}; with data.backup it could move"
         ))
     } else if volume
         .spec

@@ -106,7 +106,7 @@ mod tests {
             let unit = WorkloadSpec { driver, ..WorkloadSpec::new("web", kind, &[]) };
             let mut stage = TestCluster::founded();
             lack(&mut stage, 3, &Weakness::Pause.key());
-            assert!(!planned(&stage, &unit).cannot_start, "older, and not examined");
+            assert!(!planned(&stage, &unit).cannot_start, "a weakness doesn't prevent a start");
             lack(&mut stage, 2, "systemd");
             stage.die(3);
             assert!(!planned(&stage, &unit).cannot_start, "n3 may return");

@@ -250,10 +250,7 @@ pub fn nodes_for(ledger: &Ledger, spec: &WorkloadSpec, change: &v1::PlannedChang
 }
 
 pub async fn ask(api: &Api, call: &Call, node: NodeId, specs: Vec<WorkloadSpec>) -> Answer {
-    let cause = |status: Status| match status.code() {
-        Code::Unimplemented => "its agent has an older version".to_owned(),
-        _ => status.message().to_owned(),
-    };
+    let cause = |status: Status| status.message().to_owned();
     if node == api.backend.identity.node {
         return examine(api, specs).await.map_err(cause);
     }

@@ -173,7 +173,8 @@ async fn examine_here(
         networks: found.networks,
         surveyed: found.surveyed.into_iter().map(|(name, nature)| (name, surveyed_source(nature))).collect(),
         edits: found.edits.into_iter().map(|(name, edited)| (name, original_edits(edited))).collect(),
-        knows_as_compose: api.backend.read(|ledger| ledger.may_use(cluster_core::ledger::Feature::Groups)),
+        // The command line of release 0.4 requires this for the present rules of projects.
+        knows_as_compose: true,
     })
 }
 

@@ -63,10 +63,7 @@ async fn estimate(
         if node == api.backend.identity.node {
             return estimate_here(request).await;
         }
-        estimate_elsewhere(api, call, node, request).await.map_err(|status| match status.code() {
-            Code::Unimplemented => "its agent has an older version".to_owned(),
-            _ => status.message().to_owned(),
-        })
+        estimate_elsewhere(api, call, node, request).await.map_err(|status| status.message().to_owned())
     };
     // The rest of the time is for the answer to the client.
     let limit = ANSWER_WITHIN.min(call.remaining() * 9 / 10);

@@ -59,7 +59,7 @@ fn search(query: &BTreeMap<String, String>) -> &str {
     query.get("q").map_or("", String::as_str)
 }
 
-/// Programs that don't ask for HTML get a line of text, as from 0.1.0.
+/// Programs that don't ask for HTML get a line of text.
 pub async fn overview(State(agent): State<Agent>, request: Request) -> Response {
     let overview = agent.overview.clone();
     let accepted = request.headers().get_all(ACCEPT).into_iter().filter_map(|value| value.to_str().ok());
