@@ -45,11 +45,7 @@ fn main() -> ExitCode {
         "data" if std::env::var_os(holdfast_backup::VARIABLE).is_some() => {
             return holdfast_backup::main(word(2), holdfast_volume::open_view);
         }
-        database::COMMAND
-        | database::ADOPTION_COMMAND
-        | database::STREAM_COMMAND
-        | database::COPY_COMMAND
-        | database::DROP_COMMAND => {
+        database::COMMAND | database::ADOPTION_COMMAND | database::STREAM_COMMAND => {
             return holdfast_database::main(word(1));
         }
         holdfast_guard::guard::check::COMMAND => return holdfast_guard::guard::check::main(),

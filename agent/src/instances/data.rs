@@ -4,7 +4,7 @@ use super::{guards::Guards, servers::Snapshots};
 use cluster_core::{
     host::{Host, Key, LastSnapshot, Supervised, Wanted},
     ids::NodeId,
-    ledger::{Body, Feature, Ledger, Report},
+    ledger::{Body, Ledger, Report},
     text::Text,
     time::WallTime,
 };
@@ -73,7 +73,7 @@ impl DataCare {
             variables: drivers::store_variables(&wanted.spec),
             every: Duration::from_millis(wanted.spec.storage.backup()?.every_ms),
             restored: wanted.restore.is_some(),
-            reports_start: host.has(Feature::NewestData),
+            reports_start: true,
         };
         Some((data, wanted.order))
     }
@@ -87,10 +87,10 @@ impl DataCare {
         }
     }
 
-    /// Set if this reports the end of an instance with data, and the ledger follows where the newest data is.
-    pub fn of_ended_instance(&self, host: &Host, body: &Body) -> Option<Settings> {
+    /// Set if this reports the end of an instance with data.
+    pub fn of_ended_instance(&self, body: &Body) -> Option<Settings> {
         let Body::InstanceReported { workload, index, generation, report, .. } = body else { return None };
-        if !matches!(report, Report::Ended { .. } | Report::GaveUp { .. }) || !host.has(Feature::NewestData) {
+        if !matches!(report, Report::Ended { .. } | Report::GaveUp { .. }) {
             return None;
         }
         Some(Settings { generation: *generation, ..self.settings.get(&(workload.clone(), *index))?.clone() })

@@ -104,7 +104,7 @@ impl Instances {
     }
 
     fn report(&self, body: Body) {
-        if let Some(settings) = self.data.of_ended_instance(&self.host, &body) {
+        if let Some(settings) = self.data.of_ended_instance(&body) {
             let (exe, node) = (self.guards.exe.clone(), self.guards.identity.node);
             tokio::spawn(super::data::report_end(exe, self.reports.clone(), node, settings, body));
         } else if self.reports.try_send(body).is_err() {

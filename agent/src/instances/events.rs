@@ -4,8 +4,8 @@ use super::Instances;
 use cluster_core::{
     host::{CheckResult, ClientNews, Event, Exited, Observed, Process},
     ids::{InstanceId, LeaseEpoch},
-    ledger::{Feature, READY_CHECK, Report},
-    text::{Text, catalogue::backups},
+    ledger::{READY_CHECK, Report},
+    text::Text,
     time::Instant,
 };
 use holdfast_guard::{
@@ -44,7 +44,7 @@ impl Instances {
         self.count_memory_kills(now);
         self.step(now, Event::Tick);
         self.supervision.pass_maintenance(&self.host);
-        for (instance, news) in self.supervision.clients.read(now, self.host.has(Feature::Readiness)) {
+        for (instance, news) in self.supervision.clients.read(now) {
             self.step(now, self.event_of_client(instance, news));
         }
     }
@@ -94,24 +94,17 @@ impl Instances {
 
     /// Reports a new snapshot, or why there is none, and what an instance has started from.
     pub fn data_news(&mut self, now: Instant, DataNews { instance, event }: DataNews) {
-        let follows_data = self.host.has(Feature::NewestData);
         let report = match event {
             DataEvent::BackedUp(Ok(Some(newest)), order) => {
                 Report::BackedUp { newest: Box::new(newest), order }
             }
-            DataEvent::BackedUp(Ok(None), _) if follows_data => {
-                return self.step(now, Event::NothingToSave(instance));
-            }
-            DataEvent::BackedUp(Ok(None), order) => {
-                Report::BackupFailed { reason: backups::DIRECTORY_EMPTY.text(), order }
-            }
+            DataEvent::BackedUp(Ok(None), _) => return self.step(now, Event::NothingToSave(instance)),
             DataEvent::BackedUp(Err(reason), order) => {
                 tracing::warn!(%instance, reason = reason.as_str(), "an instance has no new snapshot");
                 Report::BackupFailed { reason, order }
             }
             DataEvent::StartedFrom(taken_at) => Report::StartedFrom { taken_at },
-            DataEvent::Found(newest) if follows_data => Report::SnapshotFound { newest: Box::new(newest) },
-            DataEvent::Found(newest) => Report::BackedUp { newest: Box::new(newest), order: None },
+            DataEvent::Found(newest) => Report::SnapshotFound { newest: Box::new(newest) },
             DataEvent::StartedEmpty => Report::StartedEmpty,
             DataEvent::Links(links) => Report::DataLinks { links },
         };

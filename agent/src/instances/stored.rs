@@ -34,7 +34,7 @@ struct StoredWanted {
     created_at: WallTime,
     spec: WorkloadSpec,
     tried: BTreeSet<String>,
-    /// Only earlier releases read it.
+    /// Written for agents of 0.4, which can't read the file without it.
     process: Process,
     ports: BTreeMap<String, u16>,
     restore: Option<Restoring>,

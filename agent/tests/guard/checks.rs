@@ -166,7 +166,7 @@ async fn a_check_doesnt_keep_its_service_from_being_paused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_check_of_an_earlier_release_stays_where_it_passes() {
+async fn a_check_that_may_run_on_the_host_stays_where_it_passes() {
     let mut rig = Rig::new();
     let _renewer = rig.renew();
     let spec = GuardSpec {

@@ -130,44 +130,6 @@ async fn the_lease_outlives_the_agent_and_the_next_one_adopts_the_keeper() {
 }
 
 #[tokio::test]
-async fn a_keeper_of_the_first_release_is_replaced_and_the_page_of_its_guards_is_extended() {
-    let mut node = Node::start().await;
-    let peer = Peer::of(&node);
-    node.grant_with(vec![PEER]);
-    node.info.routes = vec![peer.route()];
-    node.send_info();
-    peer.vote_until_lease(&node).await;
-    node.lose_agent().await;
-    // The files as that release left them: the page is on the disk, and the state file has no `pages_in_memory`.
-    let (dir, earlier) = (node.setup.dir.clone(), node.process());
-    let (state, page) = (dir.join("keeper.json"), page::path(&dir, EPOCH));
-    let text = fs::read_to_string(&state).unwrap();
-    fs::write(&state, text.replace(",\"pages_in_memory\":true", "")).unwrap();
-    let content = fs::read(&page).unwrap();
-    fs::remove_file(&page).unwrap();
-    fs::write(&page, content).unwrap();
-    let old_guard = PageReader::open(&dir, EPOCH).unwrap();
-    let before = old_guard.read().unwrap().deadline;
-    node.next_agent().await;
-    assert_eq!(node.process(), earlier, "it stays until the agent knows what the ledger issued");
-    until("another keeper, and both pages extended", || {
-        node.send_info();
-        peer.vote_for(Duration::from_millis(50));
-        let extended = old_guard.read().unwrap().deadline.boot > before.boot;
-        node.process() != earlier && extended && node.has_lease()
-    })
-    .await;
-    assert!(fs::symlink_metadata(&page).unwrap().is_symlink());
-    // No process called "guard" has it mapped.
-    until("the page on the disk to be removed", || {
-        node.send_info();
-        peer.vote_for(Duration::from_millis(50));
-        !page::disk_path(&dir, EPOCH).exists()
-    })
-    .await;
-}
-
-#[tokio::test]
 async fn the_next_agent_restarts_a_keeper_whose_program_was_replaced() {
     let dir = tempfile::tempdir().unwrap();
     let program = dir.path().join("holdfast");

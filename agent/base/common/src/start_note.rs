@@ -68,7 +68,7 @@ pub fn set(note: Note) -> bool {
     is_new
 }
 
-/// Asks the agent of this host that has this gRPC port. `None`: there is none, or it is of an earlier release.
+/// Asks the agent of this host that has this gRPC port. `None`: there is none.
 #[must_use]
 pub fn ask(port: u16) -> Option<Answer> {
     let answers::Answer { bytes, own_process } = answers::ask(&name(port), ANSWERS_WITHIN)?;

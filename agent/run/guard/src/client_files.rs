@@ -1,7 +1,7 @@
 //! The files through which the agent and the client process of a unit or a container talk while the instance runs.
 //!
 //! They are in memory, so a full or hanging disk doesn't affect them. A client outlives the agent that started it, so
-//! the formats are stable. Clients of the release f40fe505 have no such files.
+//! the formats are stable.
 
 use cluster_core::{
     ids::InstanceId,

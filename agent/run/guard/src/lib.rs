@@ -17,6 +17,7 @@ pub mod host;
 pub mod keeper;
 pub mod logs;
 pub mod memory;
+mod migrate;
 pub mod outside;
 pub mod page;
 pub mod program;

@@ -6,12 +6,9 @@
 //! ever waits for a disk. `page-EPOCH` in the guards' directory is a symbolic link to it. If no in-memory file system
 //! is writable, the page itself is in the guards' directory.
 //!
-//! Release 0.1.0 stored every page in the guards' directory. When a new page replaces such a page, the old one is
-//! renamed to `page-EPOCH.disk`. `keeper::disk` extends it for the guards that have it mapped.
-//!
 //! How a guard uses the deadline is in `guard::lease`.
 
-use super::memory;
+use super::{memory, migrate};
 use cluster_core::{
     ids::{BootId, LeaseEpoch},
     lease::{KILL_BEFORE, SHORT_LEASE_MAX},
@@ -38,7 +35,6 @@ const MAGIC: u64 = u64::from_le_bytes(*b"HFDEADLN");
 const VERSION: u64 = 1;
 const PAGE_BYTES: usize = 4_096;
 const PREFIX: &str = "page-";
-const ON_DISK: &str = ".disk";
 /// Attempts to read a page while it is being written. A write takes nanoseconds, so more attempts would only fail
 /// because the writer died during a write.
 const MAX_READ_TRIES: u32 = 64;
@@ -61,7 +57,7 @@ enum Word {
     Revoked,
     Checksum,
     /// The longest lease of the epoch so far: milliseconds in the lower half, and their complement in the upper half. The
-    /// checksum doesn't cover it, so builds that don't know this word can share the page. They leave it zero.
+    /// checksum doesn't cover it.
     Length,
 }
 
@@ -205,12 +201,6 @@ pub fn path(dir: &Path, epoch: LeaseEpoch) -> PathBuf {
     dir.join(format!("{PREFIX}{epoch}"))
 }
 
-/// The path of the page on disk that guards of release 0.1.0 may have mapped.
-#[must_use]
-pub fn disk_path(dir: &Path, epoch: LeaseEpoch) -> PathBuf {
-    dir.join(format!("{PREFIX}{epoch}{ON_DISK}"))
-}
-
 fn io_error(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> PageError {
     let path = path.to_owned();
     move |source| PageError::Io { what, path, source }
@@ -246,23 +236,14 @@ impl DeadlinePage {
         }
         let path = path(dir, epoch);
         // A new or recovered cluster may issue the number of a revoked epoch again. Old guards keep the revoked page.
-        let kept = Self::open(&path, epoch, boot)?.filter(|page| !page.lock().revoked);
-        let in_memory = fs::symlink_metadata(&path).is_ok_and(|meta| meta.file_type().is_symlink());
-        match kept {
-            Some(kept) if in_memory => Ok(kept),
-            Some(on_disk) => {
-                let content = *on_disk.lock();
-                let Some(page) = Self::in_memory(content) else { return Ok(on_disk) };
-                fs::rename(&path, disk_path(dir, epoch)).map_err(io_error("rename", &path))?;
-                page.publish(&path)
-            }
-            None => {
-                let content = Content { boot, epoch, deadline: Clocks::default(), revoked: false };
-                match Self::in_memory(content) {
-                    Some(page) => page.publish(&path),
-                    None => Self::on_disk(&path, content),
-                }
-            }
+        // Any other page stays, even on the disk, because guards may have it mapped.
+        if let Some(kept) = Self::open(&path, epoch, boot)?.filter(|page| !page.lock().revoked) {
+            return Ok(kept);
+        }
+        let content = Content { boot, epoch, deadline: Clocks::default(), revoked: false };
+        match Self::in_memory(content) {
+            Some(page) => page.publish(&path),
+            None => Self::on_disk(&path, content),
         }
     }
 
@@ -286,12 +267,6 @@ impl DeadlinePage {
         let ours = content.boot == boot && content.epoch == epoch;
         let in_memory = fs::read_link(path).is_ok() && memory::hold(&file).is_ok();
         Ok(ours.then(|| Self { mapping, content: Mutex::new(content), _held: in_memory.then_some(file) }))
-    }
-
-    /// Opens the page that guards of release 0.1.0 use, if there is one.
-    #[must_use]
-    pub fn open_on_disk(dir: &Path, epoch: LeaseEpoch, boot: BootId) -> Option<Self> {
-        Self::open(&disk_path(dir, epoch), epoch, boot).ok().flatten()
     }
 
     /// Creates a page in memory. Returns `None` if no in-memory file system is usable.
@@ -424,7 +399,7 @@ impl PageReader {
     }
 
     /// The longest lease of the epoch so far, up to the longest short one. It covers the deadline of an earlier `read`.
-    /// `None` if the word is damaged, or if the keeper is from a build that doesn't write it.
+    /// `None` if the word is damaged, or if the keeper hasn't written it yet.
     #[must_use]
     pub fn length(&self) -> Option<Duration> {
         self.0.length()
@@ -437,7 +412,7 @@ pub fn remove_stale(dir: &Path, boot: BootId) -> io::Result<()> {
         let entry = entry?;
         let name = entry.file_name();
         let epoch = name.to_str().and_then(|name| name.strip_prefix(PREFIX));
-        let epoch = epoch.map(|epoch| epoch.strip_suffix(ON_DISK).unwrap_or(epoch));
+        let epoch = epoch.map(migrate::without_page_suffix);
         if epoch.is_none_or(|epoch| epoch.parse::<u64>().is_err()) {
             continue;
         }

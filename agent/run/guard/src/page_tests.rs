@@ -51,21 +51,23 @@ fn another_boots_page_is_replaced_and_removed() {
 }
 
 #[test]
-fn a_page_in_memory_replaces_one_on_disk_which_stays_usable() {
+fn a_new_page_is_in_memory() {
     let dir = tempfile::tempdir().unwrap();
-    let path = path(dir.path(), EPOCH);
+    let _page = DeadlinePage::create_or_open(dir.path(), EPOCH, BOOT).unwrap();
+    let target = fs::read_link(path(dir.path(), EPOCH)).expect("this machine has a /dev/shm");
+    assert!(memory::places().any(|place| target.starts_with(place)), "{target:?}");
+}
+
+#[test]
+fn the_next_keeper_extends_a_page_on_disk_for_the_guards_that_have_it_mapped() {
+    let dir = tempfile::tempdir().unwrap();
     let content = Content { boot: BOOT, epoch: EPOCH, deadline: at(500), revoked: false };
-    drop(DeadlinePage::on_disk(&path, content).unwrap());
-    let old_guard = PageReader::open(dir.path(), EPOCH).unwrap();
+    drop(DeadlinePage::on_disk(&path(dir.path(), EPOCH), content).unwrap());
+    let guard = PageReader::open(dir.path(), EPOCH).unwrap();
     let page = DeadlinePage::create_or_open(dir.path(), EPOCH, BOOT).unwrap();
     assert_eq!(page.deadline(), at(500), "the granted deadline is kept");
-    let target = fs::read_link(&path).expect("this machine has a /dev/shm");
-    assert!(memory::places().any(|place| target.starts_with(place)), "{target:?}");
     page.extend(at(900));
-    assert_eq!(PageReader::open(dir.path(), EPOCH).unwrap().read().unwrap().deadline, at(900));
-    assert_eq!(old_guard.read().unwrap().deadline, at(500));
-    DeadlinePage::open_on_disk(dir.path(), EPOCH, BOOT).unwrap().extend(at(900));
-    assert_eq!(old_guard.read().unwrap().deadline, at(900));
+    assert_eq!(guard.read().unwrap().deadline, at(900));
 }
 
 #[test]
@@ -124,7 +126,7 @@ fn the_length_has_a_fixed_format_and_is_ignored_if_damaged() {
     let dir = tempfile::tempdir().unwrap();
     let page = DeadlinePage::create_or_open(dir.path(), EPOCH, BOOT).unwrap();
     let reader = PageReader::open(dir.path(), EPOCH).unwrap();
-    assert_eq!(reader.length(), None, "as with a keeper of an earlier build");
+    assert_eq!(reader.length(), None);
     page.allow(Duration::from_secs(8));
     page.allow(Duration::from_secs(2));
     assert_eq!(reader.length(), Some(Duration::from_secs(8)));

@@ -69,7 +69,7 @@ pub struct GuardSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
     /// `None`: the process group of the guard's child gets SIGTERM, whatever the agent says later. That is for client
-    /// processes, and for the instances that an agent of an earlier release started.
+    /// processes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_method: Option<StopMethod>,
     /// The workload starts without a lease, and asks for one when it needs it. See `role_lease`.

@@ -5,13 +5,14 @@
 //! file beside it as long as it lives.
 
 use super::{
+    migrate,
     spec::{Confinement, GuardSpec, Namespace},
     sys::ProcessId,
 };
 use cluster_core::{
     ids::InstanceId,
     instance::Outcome,
-    text::{Text, WithIds, legacy},
+    text::{Text, WithIds},
     time::WallTime,
 };
 use holdfast_common::{files, reserve};
@@ -45,13 +46,10 @@ pub enum Phase {
     Ended {
         outcome: Outcome,
         ended_at: WallTime,
-        /// Older guards write this instead of `last_lines`.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        last_line: Option<String>,
         /// The last lines of the workload's output that aren't empty, oldest first, without control characters.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         last_lines: Vec<Text>,
-        /// The guard's own text in `outcome` or `last_lines` once more, with its ids. Older agents ignore it.
+        /// The guard's own text in `outcome` or `last_lines` once more, with its ids.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         reason: Option<WithIds>,
     },
@@ -62,21 +60,13 @@ impl Phase {
     pub fn ended(mut outcome: Outcome, ended_at: WallTime, last_lines: Vec<Text>) -> Self {
         let own_line = last_lines.last().filter(|line| line.has_ids()).cloned();
         let reason = outcome.reason_mut().cloned().or(own_line).map(WithIds);
-        Self::Ended { outcome, ended_at, last_line: None, last_lines, reason }
+        Self::Ended { outcome, ended_at, last_lines, reason }
     }
 
     /// JSON has only the sentences of texts.
     fn restore_ids(&mut self) {
-        let Self::Ended { outcome, last_lines, reason, .. } = self else { return };
-        if let Some(reason) = reason {
-            outcome.reason_mut().into_iter().chain(last_lines).for_each(|text| reason.restore(text));
-        } else {
-            outcome
-                .reason_mut()
-                .into_iter()
-                .chain(last_lines.last_mut())
-                .for_each(legacy::identify_guard_text);
-        }
+        let Self::Ended { outcome, last_lines, reason: Some(reason), .. } = self else { return };
+        outcome.reason_mut().into_iter().chain(last_lines).for_each(|text| reason.restore(text));
     }
 }
 
@@ -96,10 +86,10 @@ pub struct State {
     /// Written by the recorder of a guard that was killed. The agent may see that much later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub killed: Option<Killed>,
-    /// The guard knows the order to change to a new program.
+    /// Each guard sets it. An agent of 0.4 orders no handover without it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hands_over: bool,
-    /// The guard was started from a build that reads the length of the lease from the deadline page.
+    /// Each guard sets it at its start, from 0.4 on. An agent of 0.4 may refuse a change of the profile without it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follows_length: bool,
 }
@@ -149,7 +139,7 @@ impl State {
     /// Whether the guard can change to a new program while its workload runs.
     #[must_use]
     pub fn can_hand_over(&self) -> bool {
-        self.hands_over && self.confinement.as_ref().is_some_and(|tree| tree.namespace == Namespace::Pid)
+        self.confinement.as_ref().is_some_and(|tree| tree.namespace == Namespace::Pid)
     }
 
     pub fn read(dir: &Path, instance: InstanceId) -> Result<Self, StateError> {
@@ -173,6 +163,7 @@ impl State {
         if state.spec.instance != instance {
             return Err(damaged(format!("it describes instance {}", state.spec.instance)));
         }
+        migrate::complete_end(&mut state.phase, &bytes);
         state.phase.restore_ids();
         Ok(state)
     }

@@ -69,8 +69,7 @@ fn parse_stat(text: &str) -> Option<(char, u64)> {
 /// have the shorter time-out. It is a fixed number, because it is part of the guard's protocol and C libraries differ
 /// in where real-time signals begin.
 pub const STOP_ORDER: i32 = 40;
-/// Replaces `GuardSpec::stop_method` of a guard that runs. Its value is that of `StopMethod::encode`. Guards of earlier
-/// releases ignore it.
+/// Replaces `GuardSpec::stop_method` of a guard that runs. Its value is that of `StopMethod::encode`.
 pub const SET_STOP_METHOD: i32 = 39;
 /// The same for `GuardSpec::stop_timeout_ms`.
 pub const SET_STOP_TIMEOUT: i32 = 38;

@@ -54,7 +54,6 @@ struct PermissionFile<'a> {
 #[derive(Serialize, Deserialize)]
 struct Progress {
     /// The unit may finish its stop under the lease, but may not start again.
-    #[serde(default)]
     stopping: bool,
 }
 
@@ -240,7 +239,8 @@ mod tests {
             pauses: None,
         };
         let write = |permission: &Permission| {
-            fs::write(path(dir.path(), UNIT), serde_json::to_vec(permission).unwrap()).unwrap();
+            let file = PermissionFile { permission, progress: Progress { stopping: false } };
+            fs::write(path(dir.path(), UNIT), serde_json::to_vec(&file).unwrap()).unwrap();
         };
         write(&permission);
         assert_eq!(check_file(dir.path(), UNIT), Err(Denial::LeaseOver), "there is no page");

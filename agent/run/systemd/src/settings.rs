@@ -19,7 +19,6 @@ pub struct Settings {
     /// The lease under which the unit runs.
     pub permission: Permission,
     /// Whether a unit that runs already goes on. Otherwise it is stopped, and started again.
-    #[serde(default)]
     pub adopt: bool,
     /// Whether a package manager may stop and start the unit. That would repeat a job.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -78,7 +77,5 @@ mod tests {
             r#"{"unit":"postgresql@15-main.service","stop_timeout_ms":10000,"permission":{"guards":"/var/lib/holdfast/guards","epoch":3,"boot":9,"lease_ms":2000},"adopt":true}"#
         );
         assert_eq!(serde_json::from_str::<Settings>(&text).unwrap(), settings);
-        let older = text.replace(r#","adopt":true"#, "");
-        assert_eq!(serde_json::from_str::<Settings>(&older).unwrap(), Settings { adopt: false, ..settings });
     }
 }

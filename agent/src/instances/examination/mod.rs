@@ -12,8 +12,8 @@ use cluster_core::{
     host::Findings,
     ids::RequestId,
     ledger::{
-        Body, Examination, Feature, FileSpec, Ledger, Node, Obstacle, PinnedImage, Role, Workload,
-        WorkloadSpec, service_of_volume,
+        Body, Examination, FileSpec, Ledger, Node, Obstacle, PinnedImage, Role, Workload, WorkloadSpec,
+        service_of_volume,
     },
     limits::{OBSTACLES_MAX, SENTENCE_BYTES},
     recovery::places::fulfils,
@@ -158,7 +158,7 @@ impl Examiner {
         let identity = &self.local.identity;
         let node = ledger.nodes.get(&identity.node).filter(|node| node.session == identity.session)?;
         let has_work = node.examination.is_some() || self.seen.is_some() || !ledger.workloads.is_empty();
-        if !ledger.has(Feature::HostExaminations) || node.profile.role != Role::Member || !has_work {
+        if node.profile.role != Role::Member || !has_work {
             return None;
         }
         let names: Vec<String> = match self.seen.and_then(|seen| ledger.workloads.changed_since(seen)) {
@@ -315,7 +315,7 @@ impl Examiner {
     fn collect_observations(&mut self, ledger: &Ledger) {
         let examination =
             ledger.nodes.get(&self.local.identity.node).and_then(|node| node.examination.as_ref());
-        if let Some(reported) = examination.filter(|_| ledger.has(Feature::HostObservations)) {
+        if let Some(reported) = examination {
             self.found.observations =
                 self.local.observations.report(&reported.observations, |name| self.known.contains_key(name));
         }

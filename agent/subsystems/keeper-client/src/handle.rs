@@ -108,8 +108,7 @@ pub enum KeeperEvent {
 struct Link {
     socket: AsyncFd<OwnedFd>,
     process: ProcessId,
-    /// The keeper has its deadline pages on the disk, or has another address. It is replaced as soon as the agent knows
-    /// what the ledger issued.
+    /// The keeper has another address. It is replaced as soon as the agent knows what the ledger issued.
     outdated: bool,
 }
 
@@ -331,7 +330,7 @@ impl Setup {
 /// Blocks for milliseconds, or for seconds if something is wrong.
 fn adopt_or_start(setup: &Setup, other: Other) -> Result<Option<Found>, KeeperError> {
     if let Some(socket) = local::dial(&setup.dir).map_err(|e| setup.local(e))?
-        && let Some((process, outdated)) = process_behind(setup, &socket)?
+        && let Some(process) = process_behind(setup, &socket)?
     {
         match greet(&socket, GREETS_WITHIN) {
             Greeting::Hello(hello) if setup.is_ours(&hello) => {
@@ -340,7 +339,7 @@ fn adopt_or_start(setup: &Setup, other: Other) -> Result<Option<Found>, KeeperEr
                     drop(bind(setup.listen)?);
                 }
                 tracing::info!(pid = process.pid, "adopted the running keeper");
-                let outdated = outdated || hello.address != setup.listen;
+                let outdated = hello.address != setup.listen;
                 return Ok(Some(Found { socket, process, hello, outdated }));
             }
             Greeting::OtherVersion if other == Other::Keep => {
@@ -359,20 +358,17 @@ fn overlap(first: SocketAddr, second: SocketAddr) -> bool {
     first.port() == second.port() && (is_everywhere || first.ip() == second.ip())
 }
 
-/// The process at the other end of the socket, as the kernel reports it, and whether it has its pages on the disk.
-/// `None` if it has just ended. Logs a warning if the state file describes another process.
-fn process_behind(setup: &Setup, socket: &OwnedFd) -> Result<Option<(ProcessId, bool)>, KeeperError> {
+/// The process at the other end of the socket, as the kernel reports it. `None` if it has just ended. Logs a warning
+/// if the state file describes another process.
+fn process_behind(setup: &Setup, socket: &OwnedFd) -> Result<Option<ProcessId>, KeeperError> {
     let pid = local::peer(socket).map_err(|e| setup.local(e))?;
     let Ok(process) = ProcessId::of(pid) else { return Ok(None) };
-    let mut outdated = false;
     match State::read(&setup.dir) {
-        Ok(Some(state)) if state.process == process && state.boot == setup.boot => {
-            outdated = !state.pages_in_memory;
-        }
+        Ok(Some(state)) if state.process == process && state.boot == setup.boot => {}
         Ok(_) => tracing::warn!(pid, "the keeper's state file doesn't describe it"),
         Err(error) => tracing::warn!(pid, %error, "the keeper's state file can't be read"),
     }
-    Ok(Some((process, outdated)))
+    Ok(Some(process))
 }
 
 enum Greeting {

@@ -3,7 +3,7 @@
 use crate::thread;
 use cluster_core::{
     ids::RequestId,
-    ledger::{Body, Feature, Inventory, Ledger, Role},
+    ledger::{Body, Inventory, Ledger, Role},
     lineage::{Brief, Novelty},
 };
 use holdfast_node::LocalNode;
@@ -73,7 +73,7 @@ impl Watcher {
         let identity = &self.local.identity;
         let is_current =
             ledger.nodes.get(&identity.node).is_some_and(|node| node.session == identity.session);
-        (is_current && ledger.may_use(Feature::Lineage)).then(|| Brief::of(ledger, identity.node))
+        is_current.then(|| Brief::of(ledger, identity.node))
     }
 
     fn known(&self) -> Option<Box<Inventory>> {

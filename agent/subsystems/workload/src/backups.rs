@@ -43,7 +43,7 @@ pub struct Data {
     pub every: Duration,
     /// The data was just restored, so that the newest snapshot isn't of it.
     pub restored: bool,
-    /// Whether the ledger follows from which snapshot an instance starts.
+    /// Whether to report from which snapshot the instance starts. The server of a database doesn't.
     pub reports_start: bool,
 }
 

@@ -3,10 +3,7 @@
 use cluster_core::{
     database::{Database, volume::Volume},
     ids::{Generation, NodeId},
-    ledger::{
-        BackupSpec, BackupStatus, DATABASE_PORT, Feature, Hook, Ledger, NodeState, Slot, Workload,
-        WorkloadSpec,
-    },
+    ledger::{BackupSpec, BackupStatus, DATABASE_PORT, Ledger, NodeState, Slot, Workload, WorkloadSpec},
 };
 use holdfast_backup::{DatabaseFiles, Known, KnownSnapshot, Settings};
 use holdfast_common::private::secret_directory;
@@ -15,7 +12,6 @@ use holdfast_guard::sys::OWN_PROGRAM;
 use holdfast_node::Identity;
 use std::{collections::BTreeSet, path::Path};
 
-const COPIED_WITHIN_MS: u64 = 24 * 3_600_000;
 const GUARDS: &str = "guards";
 
 /// The node that works on the data.
@@ -67,9 +63,7 @@ pub fn settings(
         discarded: slot.map(|slot| slot.discarded.clone()).unwrap_or_default(),
 
         state_dir: Some(here.data_dir.join("data")),
-        known: slot
-            .filter(|_| ledger.has(Feature::NewestData))
-            .map(|slot| known(ledger, slot, data.may_lose_ms(), &data.path, here)),
+        known: slot.map(|slot| known(ledger, slot, data.may_lose_ms(), &data.path, here)),
         ..of_store(ledger, &spec.name, backup, here)
     })
 }
@@ -78,11 +72,6 @@ pub fn settings(
 #[must_use]
 pub fn of_database(database: &Database<'_>, here: Here<'_>) -> Option<Settings> {
     let (backup, status) = (database.spec.backup.as_ref()?, &database.roles.backup);
-    // Agents of older releases can't restore an archive, so snapshots stay directories until all are upgraded.
-    let streams = database.ledger.has(Feature::StreamedSnapshots);
-    let own = |command: &str| vec![OWN_PROGRAM.to_owned(), command.to_owned()];
-    let hook =
-        |command: &str| (!streams).then(|| Hook { command: own(command), timeout_ms: COPIED_WITHIN_MS });
     let port = *database.workload.spec.ports.get(DATABASE_PORT)?;
     let server =
         protocol::Settings::of(database.name(), &database.spec_in_force(), port, &here.data_dir.join(GUARDS));
@@ -90,9 +79,7 @@ pub fn of_database(database: &Database<'_>, here: Here<'_>) -> Option<Settings> 
     Some(Settings {
         generation: database.generation(),
         path: server.snapshot_dir().display().to_string(),
-        before: hook(protocol::COPY_COMMAND),
-        after: hook(protocol::DROP_COMMAND),
-        stream: streams.then(|| own(protocol::STREAM_COMMAND)),
+        stream: Some(vec![OWN_PROGRAM.to_owned(), protocol::STREAM_COMMAND.to_owned()]),
         database: Some(DatabaseFiles {
             owner: protocol::DOWNLOAD_OWNER.to_owned(),
             excluded: protocol::NOT_RESTORED.map(str::to_owned).into(),
@@ -171,8 +158,6 @@ fn known(ledger: &Ledger, slot: &Slot, may_lose_ms: u64, path: &str, here: Here<
         last_sign,
         may_lose_ms,
         accept_loss: slot.loss_accepted.is_some_and(|accepted| accepted.any_data),
-        links: ledger
-            .has(Feature::DataLinks)
-            .then(|| slot.backup.iter().flat_map(|backup| backup.links.clone()).collect()),
+        links: Some(slot.backup.iter().flat_map(|backup| backup.links.clone()).collect()),
     }
 }

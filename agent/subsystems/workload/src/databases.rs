@@ -217,7 +217,7 @@ async fn send(
             {
                 creating = Some(tokio::task::spawn_blocking(move || archive_access::create(&dir)));
             }
-            // A server of an earlier release knows only files and variables.
+            // The server reads a secret of the cluster from its file.
             let of_backup = orders.spec.backup.iter_mut().filter_map(|backup| backup.password.as_mut());
             orders
                 .spec

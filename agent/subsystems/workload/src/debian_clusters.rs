@@ -1,6 +1,6 @@
 //! Keeps Debian's tools for PostgreSQL away from the databases on this host.
 //!
-//! The agent does it, because a server doesn't run as root, and may have been started by an earlier release.
+//! The agent does it, because a server doesn't run as root.
 
 use holdfast_database::postgresql::update_listing;
 use std::time::Duration;

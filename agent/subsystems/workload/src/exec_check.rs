@@ -1,9 +1,8 @@
 //! A health check by a command: runs it where the service runs.
 //!
-//! Earlier releases ran each command on the host, and files rely on that: a check of a container may use `curl` of the
-//! host and the published port. So for containers, units, and processes that an earlier release started, a command that
-//! fails inside is also tried on the host. Once it has passed inside, it runs only there. If it passes only on the host,
-//! it stays there from the end of the start period on.
+//! The check of a container or a unit may need the host, for example for its `curl` and a published port. So such a
+//! command is also tried on the host if it fails inside. Once it has passed inside, it runs only there. If it passes only
+//! on the host, it stays there from the end of the start period on.
 
 use crate::health_checks::Process;
 use cluster_core::{

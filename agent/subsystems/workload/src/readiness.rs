@@ -1,8 +1,7 @@
 //! Follows what the client processes of units and containers say about their instances, and keeps their settings for a
 //! stop up to date.
 //!
-//! A client asks systemd or the engine by itself, so a restart of the agent changes nothing. An instance that an agent
-//! without these files has started isn't followed.
+//! A client asks systemd or the engine by itself, so a restart of the agent changes nothing.
 
 use crate::health_checks::Checked;
 use cluster_core::{ids::InstanceId, ledger::ServiceStatus, text::Text, time::Instant};
@@ -141,11 +140,11 @@ impl Clients {
         }
     }
 
-    /// What has changed since the last call. Without `may_report`, news for the ledger are kept for a later call.
-    pub fn read(&mut self, now: Instant, may_report: bool) -> Vec<(InstanceId, News)> {
+    /// What has changed since the last call.
+    pub fn read(&mut self, now: Instant) -> Vec<(InstanceId, News)> {
         let mut news = Vec::new();
         for (&instance, client) in &mut self.known {
-            let Some(client) = client.as_mut().filter(|client| client.is_due(now, may_report)) else {
+            let Some(client) = client.as_mut().filter(|client| client.is_due(now)) else {
                 continue;
             };
             client.read_at = Some(now);
@@ -156,7 +155,7 @@ impl Clients {
             } else if let Some(excused) = self.starting.lock().remove(&instance) {
                 news.push((instance, News::Started { excused }));
             }
-            let Some(mut status) = status.filter(|_| may_report) else { continue };
+            let Some(mut status) = status else { continue };
             let stop_timeout_ms = client.stop.and_then(|stop| stop.timeout_ms).or(status.stop_timeout_ms);
             if core::mem::replace(&mut client.stop_timeout_ms, stop_timeout_ms) != stop_timeout_ms {
                 news.extend(stop_timeout_ms.map(|ms| (instance, News::StopTimeout(ms))));
@@ -176,9 +175,9 @@ impl Clients {
 }
 
 impl Client {
-    fn is_due(&self, now: Instant, may_report: bool) -> bool {
+    fn is_due(&self, now: Instant) -> bool {
         let is_starting = self.readiness.is_none_or(|readiness| readiness == Readiness::Starting);
-        let pause = if is_starting && may_report { READ_WHILE_STARTING_EVERY } else { READ_EVERY };
+        let pause = if is_starting { READ_WHILE_STARTING_EVERY } else { READ_EVERY };
         self.read_at.is_none_or(|at| now.since(at) >= pause)
     }
 }
@@ -218,7 +217,7 @@ mod tests {
             let status = Status { readiness, output: "why".into(), stop_timeout_ms: Some(60_000) };
             self.files.write_status(&status).unwrap();
             self.now = self.now + READ_EVERY;
-            self.clients.read(self.now, true).into_iter().map(|(_, news)| news).collect()
+            self.clients.read(self.now).into_iter().map(|(_, news)| news).collect()
         }
 
         fn is_excused(&self) -> bool {

@@ -8,7 +8,7 @@ use crate::{
 };
 use cluster_core::{
     ids::{Generation, NodeId},
-    ledger::{Body, DataPlace, Feature, InstanceState, Ledger, Mark, Slot, Workload},
+    ledger::{Body, DataPlace, InstanceState, Ledger, Mark, Slot, Workload},
     time::WallTime,
 };
 use holdfast_backup::Settings;
@@ -63,12 +63,10 @@ impl UnsavedData {
     /// Begins to save what the ledger shows as unsaved on this node, and ends what isn't needed any more.
     pub fn update(&mut self, ledger: &Ledger, here: Here<'_>) {
         let mut wanted = BTreeMap::new();
-        if ledger.has(Feature::NewestData) {
-            for (name, workload) in ledger.workloads.marked(Mark::Data) {
-                for (index, slot) in &workload.slots {
-                    for (generation, job) in jobs(ledger, workload, *index, slot, here) {
-                        wanted.insert((name.to_owned(), *index, generation), job);
-                    }
+        for (name, workload) in ledger.workloads.marked(Mark::Data) {
+            for (index, slot) in &workload.slots {
+                for (generation, job) in jobs(ledger, workload, *index, slot, here) {
+                    wanted.insert((name.to_owned(), *index, generation), job);
                 }
             }
         }

@@ -69,7 +69,7 @@ pub async fn run(step: UpgradeStep, config: &AgentConfig, file: Option<&Path>) -
 async fn fetch_status(session: &Session, port: u16) -> Result<GetStatusResponse, CliError> {
     let client = match CliClient::connect_locally(&local_socket::path(port), None).await {
         Ok(client) => client,
-        // The first release has no socket.
+        // An agent has no socket while it waits, or if it may not write to /run.
         Err(_) => session.connect().await?,
     };
     Ok(client.get_status(GetStatusRequest {}).await?)

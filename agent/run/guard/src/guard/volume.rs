@@ -25,7 +25,7 @@ use std::{
 /// Drop it only once the workload is dead or has got SIGKILL.
 pub struct VolumeLink {
     pub server: UnixStream,
-    /// `None` if the volume's processes are those of version 0.3.
+    /// `None` only after a handover whose record doesn't name this connection.
     pub io_process: Option<UnixStream>,
     _mounts: Option<UnixStream>,
 }
@@ -42,7 +42,8 @@ impl VolumeLink {
             (Ok(server), Ok(device), Ok(directory)) if device.rdev() == directory.dev() => {
                 // Only now, because the guard must never wait for a device that it keeps open itself.
                 let io_process = UnixStream::connect(volume.socket.with_file_name(VolumeMount::IO_SOCKET));
-                Ok(Self::new(server, io_process.ok()))
+                let io_process = io_process.map_err(|_| StartFailed(volumes::NOT_MOUNTED.text()))?;
+                Ok(Self::new(server, Some(io_process)))
             }
             _ => Err(StartFailed(volumes::NOT_MOUNTED.text())),
         }

@@ -95,11 +95,7 @@ impl<'a> Reader<'a> {
             0 => RenewalVerdict::Acked,
             1 => RenewalVerdict::Refused(Refusal::Revoked),
             2 => RenewalVerdict::Refused(Refusal::NotCurrent),
-            3 => {
-                // Voters of the first release don't name the groups.
-                let groups = if self.0.is_empty() { Groups::new() } else { self.groups()? };
-                RenewalVerdict::Refused(Refusal::OtherVoters(VoterConfig { at, groups }))
-            }
+            3 => RenewalVerdict::Refused(Refusal::OtherVoters(VoterConfig { at, groups: self.groups()? })),
             4 => RenewalVerdict::Refused(Refusal::Recovering),
             _ => return None,
         };

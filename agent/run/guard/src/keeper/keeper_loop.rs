@@ -144,9 +144,6 @@ impl KeeperLoop {
             self.receive_from_agent();
             self.receive_datagrams();
             self.renew();
-            if let Some((epoch, deadline)) = self.renewer.deadline() {
-                disk.extend(epoch, deadline);
-            }
             self.check_place(disk);
         }
         Ok(())

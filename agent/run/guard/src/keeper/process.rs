@@ -55,7 +55,7 @@ fn run(arguments: &[OsString]) -> Result<(), KeeperError> {
     let process = ProcessId::of(std::process::id()).map_err(KeeperError::Identity)?;
     State::new(process, boot, node, address).write(&dir)?;
     let hello = Hello { version: VERSION, node, key_id: secret.id(), address, missing };
-    let disk = Disk::start(&dir, boot, lock).map_err(KeeperError::Disk)?;
+    let disk = Disk::start(&dir, lock).map_err(KeeperError::Disk)?;
     KeeperLoop::new(dir, node, boot, secret, udp, listener, hello).keep(&disk)
 }
 

@@ -107,12 +107,6 @@ impl LeaseRenewer {
         self.page.is_some()
     }
 
-    /// The epoch and the deadline of the page.
-    #[must_use]
-    pub fn deadline(&self) -> Option<(LeaseEpoch, Clocks)> {
-        self.page.as_ref().map(|(epoch, page)| (*epoch, page.deadline()))
-    }
-
     /// When `tick` is due, on CLOCK_BOOTTIME.
     #[must_use]
     pub fn due(&self, now: Clocks, agent_up: bool) -> Option<Instant> {

@@ -38,12 +38,12 @@ pub struct State {
     pub boot: BootId,
     pub node: NodeId,
     pub address: SocketAddr,
-    /// The program's version. Holdfast doesn't read it: it helps when the file is inspected.
+    /// The program's version.
     pub program: String,
     pub started_at: WallTime,
-    /// Its deadline pages are in memory. Release 0.1.0 has them on the disk, and doesn't write this field.
+    /// Written for agents of 0.4, which replace a keeper without it.
     #[serde(default)]
-    pub pages_in_memory: bool,
+    pages_in_memory: bool,
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -5,7 +5,7 @@ pub(crate) mod scan;
 use crate::{Finding, NodeProbe, ProbeContext, start_problems, thread};
 use cluster_core::{
     ids::{InstanceId, RequestId},
-    ledger::{Body, Feature, InstanceState, Ledger, Outdated, OutdatedPart},
+    ledger::{Body, InstanceState, Ledger, Outdated, OutdatedPart},
 };
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_node::LocalNode;
@@ -133,7 +133,7 @@ impl Survey {
         let is_news = local.read(|ledger| {
             // The copy of the ledger may be old until it shows this agent's session.
             let node = ledger.nodes.get(&identity.node).filter(|node| node.session == identity.session);
-            ledger.may_use(Feature::OutdatedProcesses) && node.is_some_and(|node| node.outdated != self.found)
+            node.is_some_and(|node| node.outdated != self.found)
         });
         if is_news {
             let body = Body::OutdatedFound { node: identity.node, found: self.found.clone() };

@@ -14,7 +14,7 @@ mod search;
 
 use crate::thread;
 use cluster_core::{
-    ledger::{Concern, Feature, Ledger, WorkloadSpec},
+    ledger::{Concern, Ledger, WorkloadSpec},
     limits::clip,
     text::{Part, Text, catalogue::volumes},
 };
@@ -72,7 +72,7 @@ pub async fn watch(local: LocalNode) {
     }
 }
 
-/// By workload. `None` while the cluster takes no reports, or this node's copy of the ledger may be old.
+/// By workload. `None` while this node's copy of the ledger may be old.
 fn reported_files(local: &LocalNode, ledger: &Ledger) -> Option<BTreeMap<String, Vec<PathBuf>>> {
     let node =
         ledger.nodes.get(&local.identity.node).filter(|node| node.session == local.identity.session)?;
@@ -82,7 +82,7 @@ fn reported_files(local: &LocalNode, ledger: &Ledger) -> Option<BTreeMap<String,
             files.entry(name.clone()).or_default().extend(file_of(&observation.text));
         }
     }
-    ledger.has(Feature::HostObservations).then_some(files)
+    Some(files)
 }
 
 fn services(local: &LocalNode, ledger: &Ledger) -> BTreeMap<String, Service> {

@@ -4,7 +4,7 @@ use super::test_packets::{self, MARKS, Watcher};
 use cluster_core::{
     address::verification::TestResult,
     ids::NodeId,
-    ledger::{AddressSpec, AgentState, Feature, Ledger, Role},
+    ledger::{AddressSpec, AgentState, Ledger, Role},
 };
 use futures::future::join_all;
 use holdfast_common::{interfaces, ledger_lock::LedgerLock};
@@ -90,7 +90,7 @@ fn choose_testers(
     name: &str,
     ip: IpAddr,
 ) -> Vec<Tester> {
-    let Some(workload) = ledger.workloads.get(name).filter(|_| ledger.has(Feature::VerifiedAddresses)) else {
+    let Some(workload) = ledger.workloads.get(name) else {
         return Vec::new();
     };
     let (holders, route) = (workload.address_holders(ip), workload.address_route(ip));

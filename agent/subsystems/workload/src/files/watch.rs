@@ -7,7 +7,7 @@ use crate::health_checks::Process;
 use cluster_core::{
     host::Provision,
     ids::{Generation, InstanceId, NodeId, RequestId},
-    ledger::{Body, Concern, Feature, Ledger, Report, WorkloadSpec},
+    ledger::{Body, Concern, Ledger, Report, WorkloadSpec},
     text::{Text, catalogue::files},
 };
 use holdfast_files::{Condition, Inspection, Store};
@@ -42,7 +42,6 @@ struct Expectation {
     paths: BTreeSet<String>,
     /// An instance that serves here with these files.
     serving: Option<(u32, Generation)>,
-    shares_access: bool,
 }
 
 /// While this stays the same, so does the result of an inspection.
@@ -119,7 +118,6 @@ impl Expectation {
             provision: Provision::of(ledger, workload),
             paths: specs.flat_map(|spec| spec.files.keys()).cloned().collect(),
             serving: serving.map(|(index, placement)| (*index, placement.generation)),
-            shares_access: ledger.has(Feature::SharedFileAccess),
         })
     }
 }
@@ -186,7 +184,7 @@ async fn review(
     let found = spawn_blocking(move || installation.inspect(serves)).await.ok()?;
     drop(locks);
     local.observations.set(&spec.name, Concern::ChangedFile, describe(store, situation, &found));
-    let Some((index, generation)) = serving.filter(|_| present.shares_access) else { return Some(()) };
+    let Some((index, generation)) = serving else { return Some(()) };
     let inherited: BTreeMap<_, _> = local.read(|ledger| {
         let workload = ledger.workloads.get(&spec.name);
         let inherited = found.into_iter().filter(|(path, file)| {

@@ -90,13 +90,8 @@ impl Follower {
 
     async fn report_end(&self, outcome: Outcome, confirmed: bool) {
         let (ended_at, last_lines) = match self.read().await {
-            Ok(State { phase: Phase::Ended { ended_at, last_line, last_lines, .. }, .. }) => {
-                let lines = if last_lines.is_empty() {
-                    last_line.into_iter().map(Text::from).collect()
-                } else {
-                    last_lines
-                };
-                (Some(clock::from_host(ended_at)), lines)
+            Ok(State { phase: Phase::Ended { ended_at, last_lines, .. }, .. }) => {
+                (Some(clock::from_host(ended_at)), last_lines)
             }
             Ok(state) => (state.killed.map(|killed| clock::from_host(killed.at)), Vec::new()),
             Err(_) => (None, Vec::new()),

@@ -215,7 +215,7 @@ impl Supervisor {
     }
 
     /// Changes how a process is stopped from now on, also at the end of its lease. `None` keeps the method. The guard of
-    /// a client process, and one of an earlier release, ignores it.
+    /// a client process ignores it.
     pub fn set_stop(
         &self,
         instance: InstanceId,

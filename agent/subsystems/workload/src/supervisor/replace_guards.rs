@@ -95,7 +95,7 @@ impl Supervisor {
         })
     }
 
-    pub(super) async fn is_outdated(&self, state: &State) -> io::Result<bool> {
+    async fn is_outdated(&self, state: &State) -> io::Result<bool> {
         let processes: [Option<ProcessId>; 3] = [state.guard, state.init, state.reaper];
         let shared = Arc::clone(&self.shared);
         blocking(move || {

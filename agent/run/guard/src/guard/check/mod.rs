@@ -69,8 +69,7 @@ pub struct Reply {
     /// The main process beside which the command ran, and the user id if that isn't the agent's. Both may change while a
     /// unit starts.
     pub beside: Option<(ProcessId, Option<u32>)>,
-    /// The text of `answer` with its ids. An agent from before an upgrade may read the reply, and ignores this.
-    #[serde(default)]
+    /// The text of `answer` with its ids.
     text: Option<WithIds>,
 }
 
