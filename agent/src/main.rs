@@ -88,7 +88,16 @@ fn keeper(arguments: Vec<OsString>) -> ExitCode {
 }
 
 fn check(config: AgentConfig) -> Result<AgentConfig, String> {
+    exit_beside_older_processes(&config);
     run::check(config).map_err(|error| error.to_string())
+}
+
+/// Must come before anything is changed, so that those processes and their workloads keep running.
+fn exit_beside_older_processes(config: &AgentConfig) {
+    if let Err(older) = run::refuse_older_processes(&config.data_dir) {
+        eprintln!("holdfast: {older}");
+        std::process::exit(EXIT_FOR_GOOD.into());
+    }
 }
 
 /// For settings that this host can't fulfil yet.
@@ -97,6 +106,7 @@ fn pause() {
 }
 
 fn agent(config: AgentConfig) -> ExitCode {
+    exit_beside_older_processes(&config);
     telemetry::start();
     if let Err(error) = inherited::close_on_exec() {
         tracing::warn!(%error, "inherited file descriptors stay open in the keeper and the guards");

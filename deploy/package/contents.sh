@@ -25,7 +25,7 @@ prepare() {
 read_arguments() {
   version=
   if [ "${1-}" = --version ]; then
-    [ $# -gt 1 ] || fail "--version needs a version, such as 0.2.0"
+    [ $# -gt 1 ] || fail "--version needs a version, such as 0.5.0"
     version=$2
     shift 2
   fi
@@ -122,7 +122,7 @@ add_documentation() {
 # complete, because some run while the package's files are absent.
 print_script() {
   printf '#!/bin/sh\nset -e\n'
-  for part in "$format/system.sh" package/install.sh package/remove.sh "$format/$1"; do
+  for part in "$format/system.sh" package/install.sh package/refusal.sh package/remove.sh "$format/$1"; do
     echo
     sed '/^# shellcheck/d' "$source/deploy/$part"
   done

@@ -23,6 +23,7 @@ AutoReqProv: no
 Requires: glibc >= %{holdfast_glibc}, libgcc
 %endif
 Requires: bash >= 4.4, coreutils, grep, sed
+Requires(pre): coreutils, grep, sed
 Requires(post): coreutils, sed, /usr/sbin/groupadd
 Recommends: ca-certificates, e2fsprogs
 Suggests: pgbackrest

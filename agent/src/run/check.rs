@@ -14,8 +14,10 @@ use holdfast_consensus::LOG_FILE;
 use holdfast_node::{data_dir, host_file::HostRecord, node_file::NodeFile};
 use rustix::{fs::Access, io::Errno, net::SocketType};
 use std::{
+    collections::BTreeSet,
     fs,
     net::SocketAddr,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
 
@@ -68,16 +70,27 @@ fn check_port(key: &'static str, address: SocketAddr, data_dir: &Path) -> Result
 
 /// Whether the process that has locked `data_dir` listens on this TCP port.
 fn agent_listens(data_dir: &Path, port: u16) -> bool {
-    let Ok(lock) = data_dir.join("lock").canonicalize() else { return false };
     let listeners = listeners(port);
+    lock_holders(data_dir).into_iter().flat_map(open_files).any(|file| listeners.contains(&file))
+}
+
+/// The processes that have locked `data_dir`, as far as this user may examine them.
+pub(super) fn lock_holders(data_dir: &Path) -> Vec<u32> {
+    let Ok(lock) = data_dir.join("lock").canonicalize() else { return Vec::new() };
+    let Ok(about) = fs::metadata(&lock) else { return Vec::new() };
+    // A process in a container may have another file at the same path.
+    let is_lock = |descriptor: PathBuf| {
+        fs::read_link(&descriptor).is_ok_and(|path| path == lock)
+            && fs::metadata(descriptor)
+                .is_ok_and(|file| (file.dev(), file.ino()) == (about.dev(), about.ino()))
+    };
     // A line is "1: FLOCK ADVISORY WRITE PID DEVICE:INODE 0 EOF". On some file systems, the device and the inode differ
     // from those that stat(2) returns.
     let locks = fs::read_to_string("/proc/locks").unwrap_or_default();
     let holders = locks.lines().filter(|line| line.contains("FLOCK"));
-    holders
-        .filter_map(|line| line.split_whitespace().nth(4))
-        .map(open_files)
-        .any(|files| files.contains(&lock) && listeners.iter().any(|listener| files.contains(listener)))
+    let holders: BTreeSet<u32> =
+        holders.filter_map(|line| line.split_whitespace().nth(4)?.parse().ok()).collect();
+    holders.into_iter().filter(|pid| descriptors(*pid).any(is_lock)).collect()
 }
 
 /// The sockets that listen on this TCP port, with their names in /proc/PID/fd.
@@ -93,9 +106,16 @@ fn listeners(port: u16) -> Vec<PathBuf> {
     tables.iter().flat_map(|table| table.lines()).filter_map(listener).collect()
 }
 
-fn open_files(pid: &str) -> Vec<PathBuf> {
-    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
-    descriptors.filter_map(|descriptor| fs::read_link(descriptor.path()).ok()).collect()
+fn descriptors(pid: u32) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(format!("/proc/{pid}/fd"))
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|descriptor| descriptor.path())
+}
+
+fn open_files(pid: u32) -> impl Iterator<Item = PathBuf> {
+    descriptors(pid).filter_map(|descriptor| fs::read_link(descriptor).ok())
 }
 
 #[cfg(test)]

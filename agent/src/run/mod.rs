@@ -3,6 +3,7 @@
 //! A start that fails leaves nothing on disk that a later start can't continue from, and its error is one sentence.
 
 mod check;
+mod older_processes;
 mod parts;
 mod programs;
 mod serve;
@@ -11,6 +12,7 @@ mod startup;
 
 pub use crate::error::AgentError;
 pub use check::check;
+pub use older_processes::{OlderProcesses, refuse_older_processes};
 
 use crate::{
     cluster::{self, copied_directory::CopyCheck, disaster_recovery::Restart, profile},

@@ -1,11 +1,12 @@
 //! Real agents on loopback whose data directory has a past: it was copied or moved, or its cluster has another profile
 //! than the agent's file. `join` has hosts that were set up in a wrong order, `drill` has a host that can't
-//! be silenced, and `private_mounts` has one that can't keep a volume.
+//! be silenced, `private_mounts` has one that can't keep a volume, and `older_processes` has those of old releases.
 
 #![allow(clippy::unwrap_used, reason = "a test that can't go on fails")]
 
 mod drill;
 mod join;
+mod older_processes;
 mod private_mounts;
 
 use holdfast_common::ports::free_ports;

@@ -7,6 +7,7 @@ use std::{path::Path, process::Command};
 
 const BUILD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/debian/build");
 const ORIGIN_CHECKS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/packages/origin");
+const STAND_IN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/packages/stand-in.c");
 /// Shell functions for the steps.
 const FUNCTIONS: &str = r#"
     agent() { systemctl show --value --property MainPID holdfast; }
@@ -80,6 +81,21 @@ END
          resolves
          networkctl delete holdfast-dns
          await resolves",
+    ),
+    (
+        "an upgrade is refused while a process from before 0.4 runs, and changes nothing",
+        "before=$(agent) work=$(work)
+         cp /opt/old /usr/bin/holdfast.dpkg-tmp
+         /usr/bin/holdfast.dpkg-tmp keeper /var/lib/holdfast/guards >/dev/null 2>&1 &
+         await test /proc/$!/exe -ef /usr/bin/holdfast.dpkg-tmp
+         rm /usr/bin/holdfast.dpkg-tmp
+         not dpkg --install /opt/holdfast_2_*.deb 2>/run/said
+         grep \"keeper (pid $!, version 0.3.0)\" /run/said
+         [ \"$(dpkg-query --show --showformat '${Version} ${Status}' holdfast)\" = '1 install ok installed' ]
+         [ \"$(agent)\" = \"$before\" ]
+         [ \"$(work)\" = \"$work\" ]
+         kill $!
+         not wait $!",
     ),
     (
         "an upgrade restarts the agent and no workload, and fails no lookup",
@@ -180,6 +196,15 @@ pub fn installs_upgrades_and_purges() -> Result<(), Failed> {
     let program = lab::binary()?;
     for version in ["1", "2"] {
         build(&program, version, &machine.opt())?;
+    }
+    let mut compile = Command::new("cc");
+    if !compile
+        .args(["-DVERSION=\"0.3.0\"", STAND_IN, "-o"])
+        .arg(machine.opt().join("old"))
+        .status()?
+        .success()
+    {
+        return Err("the stand-in for an older release isn't built".into());
     }
     let download =
         Command::new("apt-get").args(["download", "systemd-resolved"]).current_dir(machine.opt()).output()?;

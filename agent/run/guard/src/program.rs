@@ -7,7 +7,10 @@ use crate::sys;
 use holdfast_common::{outdated, program::version};
 use std::{
     fs, io,
-    os::unix::{fs::MetadataExt as _, process::CommandExt as _},
+    os::{
+        fd::AsRawFd as _,
+        unix::{fs::MetadataExt as _, process::CommandExt as _},
+    },
     path::{Path, PathBuf},
     process::Command,
 };
@@ -78,9 +81,33 @@ pub fn outdated_files(pid: u32, agent_program: &Path) -> io::Result<Vec<PathBuf>
 
 /// Under an emulator such as QEMU, the kernel names the emulator as each process's program.
 fn is_of_other_installation(program: &Path, agent_program: &Path) -> bool {
-    let is_holdfast =
-        program.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"holdfast"));
-    is_holdfast && program != agent_program && program != agent_program.with_file_name(NAME)
+    is_holdfast(program) && program != agent_program && program != agent_program.with_file_name(NAME)
+}
+
+/// Whether the file has the name of one of Holdfast's programs.
+#[must_use]
+pub fn is_holdfast(program: &Path) -> bool {
+    program.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"holdfast"))
+}
+
+/// The version of the program that a process of Holdfast runs, even if its file was replaced. `None` if it doesn't say,
+/// or isn't as trustworthy as this process's program. Blocks on the disk and on that program.
+#[must_use]
+pub fn version_of_process(pid: u32) -> Option<String> {
+    // The process may change its program, so the open file is checked and run.
+    let file = fs::File::open(format!("/proc/{pid}/exe")).ok()?;
+    let path = PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
+    let (about, own) = (file.metadata().ok()?, fs::metadata(sys::OWN_PROGRAM).ok()?);
+    if (about.dev(), about.ino()) == (own.dev(), own.ino()) {
+        return Some(env!("CARGO_PKG_VERSION").to_owned());
+    }
+    if !is_holdfast(&fs::read_link(&path).ok()?) || !Access::of(&about).is_as_strict_as(Access::of(&own)) {
+        return None;
+    }
+    match version::ask(&path, "--version").ok()?.split_whitespace().collect::<Vec<_>>()[..] {
+        ["holdfast" | NAME, version, ..] => Some(version.to_owned()),
+        _ => None,
+    }
 }
 
 /// Who may change a file.
