@@ -150,10 +150,6 @@ fn note_on_volume(volume: &Volume<'_>, hosts: usize) -> Option<String> {
         Some("its volume is larger than data.size, and can't shrink".to_owned())
     } else if hosts < copies {
         Some(format!("only {hosts} of its {copies} copies will have a host"))
-    } else if hosts > copies && !has_lineage && !volume.is_adopted() && volume.copies.spec.from.is_none() {
-        Some(format!(
-            "only the hosts that get a copy are searched for files in {path}; data.from names another one"
-        ))
     } else {
         None
     }

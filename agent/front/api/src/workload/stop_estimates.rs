@@ -16,7 +16,7 @@ use holdfast_probes::copying;
 use holdfast_proto::v1;
 use std::{path::PathBuf, time::Duration};
 use tokio::time::timeout;
-use tonic::{Code, Status};
+use tonic::Status;
 
 /// A larger tree gets only a lower bound.
 const EXAMINED_FOR: Duration = Duration::from_secs(5);
