@@ -62,7 +62,7 @@ fn print_alone(action: PlanAction) -> Result<(), CliError> {
     print(&format!("{:#}\n", serde_json::json!({ "action": name(action) })))
 }
 
-/// `None` if an older agent hasn't said it.
+/// `None` for an action of a later release.
 fn name(action: PlanAction) -> Option<String> {
     (action != PlanAction::Unspecified).then(|| word(action.as_str_name(), "PLAN_ACTION"))
 }

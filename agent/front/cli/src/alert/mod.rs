@@ -149,7 +149,6 @@ async fn apply(session: &Session, file: Option<&Path>, dry_run: bool, empty: boo
     };
     let client = session.connect().await?;
     let answer = if dry_run {
-        // A method of its own: an older agent would ignore a field, and apply the file.
         let request = PlanAlertingRequest { configuration: Some(request) };
         client.plan_alerting(request).await?.result.unwrap_or_default()
     } else {

@@ -143,7 +143,7 @@ fn parse_time(flag: &str, text: &str, now_ms: i64) -> Result<i64, CliError> {
     })
 }
 
-/// Rejects the same matchers as the leader, because a leader of an older version doesn't check them.
+/// Rejects the same matchers as the leader, so that a mistake is a usage error and needs no agent.
 fn check(matchers: &[ledger::Matcher]) -> Result<(), CliError> {
     let matching =
         Matching::of(matchers).map_err(|why| CliError::Usage(format!("{why}; write one like \"web-.*\"")))?;
@@ -182,8 +182,7 @@ fn added(answer: &AddSilenceResponse, view: RenderContext) -> String {
         _ => time_left(silence.ends_at.as_ref(), view),
     };
     let alerts = &answer.alerts;
-    // An agent of the first release doesn't send the number, but lists all alerts.
-    let matched = usize::try_from(answer.alerts_matched).unwrap_or(usize::MAX).max(alerts.len());
+    let matched = usize::try_from(answer.alerts_matched).unwrap_or(usize::MAX);
     let what = match matched {
         0 => "it matches no firing alert".to_owned(),
         n => format!("it matches {} now", count(u64::try_from(n).unwrap_or(u64::MAX), "alert")),
@@ -354,14 +353,14 @@ mod tests {
                 Alert { alert: "NodeDead".into(), summary: "n4 is dead".into(), ..Alert::default() };
                 NAMED + 2
             ],
-            alerts_matched: 0,
+            alerts_matched: 12,
         };
         let message = added(&answer, VIEW);
         let first = "Silence 42 until 1970-01-01 02:01:00.000 UTC (2 h); it matches 12 alerts now.";
         assert_eq!(message.lines().next(), Some(first));
         assert_eq!(message.lines().nth(1), Some("  NodeDead: n4 is dead"));
         assert_eq!((message.lines().count(), message.lines().last()), (12, Some("  and 2 more")));
-        let nothing = AddSilenceResponse { alerts: Vec::new(), ..answer };
+        let nothing = AddSilenceResponse { alerts: Vec::new(), alerts_matched: 0, ..answer };
         assert!(added(&nothing, VIEW).contains("; it matches no firing alert.\nNo firing alert has alert="));
         let later = AddSilenceResponse { silence: Some(silence(SilenceState::Pending, 7_260)), ..nothing };
         let message = added(&later, VIEW);

@@ -111,7 +111,6 @@ async fn restore_archive(
     args: RestoreArgs,
 ) -> Result<(), CliError> {
     let name = or_dash(&workload.name);
-    // An older agent would ignore the time, and restore the newest snapshot.
     if archive::of(workload).is_none() {
         return Err(CliError::Failed(format!(
             "{name} has no continuous backup: its file has no section postgresql.archive"

@@ -133,8 +133,8 @@ macro_rules! calls {
     };
 }
 
-/// As `calls`, for what changes something. Nothing is sent again automatically: agents of older versions ignore the ids of
-/// some changes.
+/// As `calls`, for what changes something. Nothing is sent again automatically: the user repeats a
+/// command with `--request-id`.
 macro_rules! changes {
     ($($name:ident($request:ident) -> $response:ident by $service:ident within $limit:expr;)*) => {
         $(pub async fn $name(&self, request: v1::$request) -> Result<v1::$response, ClientError> {
@@ -503,10 +503,7 @@ impl CliClient {
             let cause = std::error::Error::source(status).map_or_else(String::new, root_cause);
             return ClientError::no_answer(&self.address, cause);
         }
-        let reason = match &info {
-            Some(info) => ErrorReason::from_word(&info.reason),
-            None => (status.code() == Code::Unimplemented).then_some(ErrorReason::Unimplemented),
-        };
+        let reason = info.as_ref().and_then(|info| ErrorReason::from_word(&info.reason));
         let message = match status.message() {
             "" => format!(
                 "the agent at {} refused the request without a reason ({:?})",

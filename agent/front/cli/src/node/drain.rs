@@ -182,7 +182,7 @@ fn describe_drained(node: &str, workloads: &[Workload]) -> String {
     }
 }
 
-/// The jobs that the drain of the node waits for. Older releases count no attempts, and don't wait.
+/// The jobs that the drain of the node waits for. Only jobs have attempts.
 fn running_jobs(workloads: &[Workload], node: &str) -> Vec<String> {
     let is_there = |i: &Instance| i.node.as_deref() == Some(node) && i.attempts > 0;
     workloads.iter().filter(|w| w.instances.iter().any(is_there)).map(|w| w.name.clone()).collect()

@@ -107,8 +107,8 @@ pub fn node(node: &Node, view: RenderContext) -> Report {
     Report { state, summary: text, details, values }
 }
 
-/// `limits` are for the number of healthy instances. Agents of version 0.1 don't say whether a workload is starting, but
-/// in a healthy cluster missing instances are.
+/// `limits` are for the number of healthy instances. In a healthy cluster, an instance that isn't healthy yet counts as
+/// starting.
 pub fn workload(workload: &Workload, status: &GetStatusResponse, limits: &Limits) -> Report {
     let Workload { name, desired, running, healthy, .. } = workload;
     let counts = format!("{running} of {} running, {healthy} healthy", count(*desired, "instance"));

@@ -17,7 +17,7 @@ use holdfast_backup::Snapshot;
 use holdfast_common::{size::size, store::is_store};
 use holdfast_config::duration::milliseconds;
 use holdfast_proto::{
-    ErrorReason, timestamp,
+    timestamp,
     v1::{
         Backup, BackupSpec, CancelLedgerRestoreRequest, GetStatusRequest, ListLedgerBackupsRequest,
         ListLedgerBackupsResponse, RestoreLedgerResponse, SecretSource, SetLedgerBackupRequest,
@@ -261,11 +261,7 @@ async fn or_here<T: Send + 'static>(
     read: impl FnOnce() -> Result<T, CliError> + Send + 'static,
 ) -> Result<T, CliError> {
     let Err(refused) = by_agent else { return by_agent };
-    // No agent, or an older one, has tried to read the store.
-    let was_tried = match &refused {
-        CliError::Client(ClientError::Refused { reason, .. }) => *reason != Some(ErrorReason::Unimplemented),
-        _ => false,
-    };
+    let was_tried = matches!(refused, CliError::Client(ClientError::Refused { .. }));
     blocking(read).await.map_err(|why| if was_tried { refused } else { why })
 }
 

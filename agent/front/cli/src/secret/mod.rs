@@ -99,7 +99,7 @@ pub async fn all(client: &CliClient) -> Result<Vec<ClusterSecret>, CliError> {
     Ok(client.list_secrets(ListSecretsRequest {}).await?.secrets)
 }
 
-/// A sentence about the values that a departing host takes along. Empty if there are none, or the agent is too old.
+/// A sentence about the values that a departing host takes along. Empty if there are none, or they can't be listed.
 pub async fn known_to_host(client: &CliClient) -> String {
     let names: Vec<String> =
         all(client).await.unwrap_or_default().iter().map(|secret| or_dash(&secret.name)).collect();

@@ -65,7 +65,6 @@ pub async fn apply(session: &Session, args: ApplyArgs) -> Result<u8, CliError> {
     files::warn_of_commands(&specs);
     let client = session.connect().await?;
     let projects = compose::complete(&client, &compose_files, &compose, dry_run, &mut specs).await?;
-    files::check_agent(&client, &specs).await?;
     let prune = if pruning.prune { Prune::new(all(&client).await?, &specs) } else { Prune::default() };
     if !prune.is_empty() {
         if let Some(skipped) = files::skipped(&files) {

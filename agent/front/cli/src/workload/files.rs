@@ -4,7 +4,7 @@ use super::warnings;
 use crate::{
     client::CliClient,
     error::CliError,
-    error_json, input_files,
+    input_files,
     text::{clean, or_dash},
 };
 use holdfast_common::limits::SPECS_PER_APPLY;
@@ -17,24 +17,8 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 /// The most mistakes that are shown.
 const SHOWN_MAX: usize = 20;
-/// The lowest feature level with settings that a released agent doesn't know.
-const FIRST_DROPPED_LEVEL: u16 = 3;
-
-/// Refuses to send the settings of feature level 4 to an older agent. It would start a workload without its files, or
-/// restart it for a check that should only alert.
-pub async fn check_agent(client: &CliClient, specs: &[WorkloadSpec]) -> Result<(), CliError> {
-    let Some(new) = specs.iter().find(|spec| from_wire(spec).is_ok_and(|spec| spec.needed_level() >= 4))
-    else {
-        return Ok(());
-    };
-    match crate::secret::all(client).await {
-        Err(error) if error_json::code(&error) == "unimplemented" => Err(CliError::Failed(format!(
-            "nothing was applied: {} has settings that an older agent would ignore; upgrade all hosts first",
-            or_dash(&new.name)
-        ))),
-        _ => Ok(()),
-    }
-}
+/// The lowest feature level with settings that an agent of release 0.4 doesn't know.
+const FIRST_DROPPED_LEVEL: u16 = 6;
 
 /// Warns if an agent of an older release has stored these workloads: it drops the settings that it doesn't know.
 pub async fn warn_of_dropped_settings(client: &CliClient, specs: &[WorkloadSpec]) {

@@ -9,7 +9,7 @@ use crate::{
 };
 use clap::Args;
 use futures::StreamExt as _;
-use holdfast_common::{limits::LOG_TAIL_BYTES, size::size};
+use holdfast_common::size::size;
 use holdfast_logs::Reader;
 use holdfast_proto::v1::{LogEnd, LogSelection, LogStart, StreamLogsRequest, StreamLogsResponse};
 
@@ -64,7 +64,7 @@ pub async fn print(session: &Session, client: &CliClient, args: LogsArgs) -> Res
     let mut is_in_line = false;
     while let Some(message) = stream.next().await {
         let mut message = message?;
-        let notes = progress.accept(&mut message)?;
+        let notes = progress.accept(&message);
         // What follows a gap or a move doesn't continue the line.
         if is_in_line && !notes.is_empty() && message.end() == LogEnd::Unspecified {
             print_bytes(b"\n")?;
@@ -91,7 +91,7 @@ pub async fn print(session: &Session, client: &CliClient, args: LogsArgs) -> Res
         }
     }
     plain.as_mut().map_or(Ok(()), print_rest)?;
-    for note in progress.finish()? {
+    for note in progress.finish() {
         eprintln!("{note}");
     }
     Ok(())
@@ -126,8 +126,8 @@ impl Progress {
         Self { args, node: None, index, has_output: false, last_notes: Vec::new() }
     }
 
-    /// Returns the lines for standard error that precede the chunk. Cuts off a broken first line of an older agent.
-    fn accept(&mut self, message: &mut StreamLogsResponse) -> Result<Vec<String>, CliError> {
+    /// Returns the lines for standard error that precede the chunk.
+    fn accept(&mut self, message: &StreamLogsResponse) -> Vec<String> {
         let (name, node) = (or_dash(&self.args.workload), or_dash(&message.node));
         let ended = match message.end() {
             LogEnd::Unspecified => None,
@@ -138,7 +138,7 @@ impl Progress {
         };
         if let Some(ended) = ended {
             self.last_notes.push(ended);
-            return Ok(Vec::new());
+            return Vec::new();
         }
         let before = self.node.replace(message.node.clone());
         let (is_first, has_moved) = (before.is_none(), before.is_some_and(|before| before != message.node));
@@ -149,11 +149,6 @@ impl Progress {
                     "{node} has no exact times for this output, so it may begin with an earlier run"
                 )]
             }
-            None if is_first => {
-                self.refuse_options()?;
-                trim_old(message)
-            }
-            None if has_moved => trim_old(message),
             _ => Vec::new(),
         };
         if is_first && !self.args.follow {
@@ -170,7 +165,7 @@ impl Progress {
             lines.insert(0, format!("-- {name} now runs on {node} --"));
         }
         self.has_output |= !message.chunk.is_empty();
-        Ok(lines)
+        lines
     }
 
     fn left_out(&mut self, start: &LogStart, node: &str) -> Vec<String> {
@@ -202,28 +197,8 @@ impl Progress {
         notes
     }
 
-    /// An older agent ignores the selection.
-    fn refuse_options(&self) -> Result<(), CliError> {
-        let LogsArgs { lines, since, all, node, .. } = &self.args;
-        let options = [
-            ("--lines", lines.is_some()),
-            ("--since", since.is_some()),
-            ("--all", *all),
-            ("--node", node.is_some()),
-        ];
-        let Some((option, _)) = options.into_iter().find(|(_, is_given)| *is_given) else { return Ok(()) };
-        Err(CliError::Failed(format!(
-            "the agent that was asked, or the one with this output, has an older version without {option}; leave it out \
-             to get the newest {}, or upgrade the agent",
-            size(LOG_TAIL_BYTES)
-        )))
-    }
-
     /// Returns the last lines for standard error.
-    fn finish(mut self) -> Result<Vec<String>, CliError> {
-        if self.node.is_none() && self.args.node.is_some() {
-            self.refuse_options()?;
-        }
+    fn finish(mut self) -> Vec<String> {
         if !self.has_output {
             let (index, name) = (self.index, or_dash(&self.args.workload));
             let when = match &self.args.node {
@@ -233,21 +208,8 @@ impl Progress {
             };
             self.last_notes.insert(0, format!("instance {index} of {name} has written nothing{when}"));
         }
-        Ok(self.last_notes.iter().map(|note| format!("holdfast: {note}")).collect())
+        self.last_notes.iter().map(|note| format!("holdfast: {note}")).collect()
     }
-}
-
-/// An older agent begins `LOG_TAIL_BYTES` before the end, and doesn't say whether there is more. Returns the note.
-fn trim_old(first: &mut StreamLogsResponse) -> Vec<String> {
-    if (first.chunk.len() as u64) < LOG_TAIL_BYTES {
-        return Vec::new();
-    }
-    let line = first.chunk.iter().position(|byte| *byte == b'\n').map(|at| at + 1);
-    first.chunk.drain(..line.filter(|line| *line < first.chunk.len()).unwrap_or(0));
-    let tail = size(LOG_TAIL_BYTES);
-    vec![format!(
-        "an agent of an older version sent only the newest {tail}; after its upgrade, --all shows more"
-    )]
 }
 
 #[cfg(test)]
@@ -263,19 +225,19 @@ mod tests {
     }
 
     /// Standard output and standard error.
-    fn printed(args: LogsArgs, messages: Vec<StreamLogsResponse>) -> Result<(String, String), CliError> {
+    fn printed(args: LogsArgs, messages: Vec<StreamLogsResponse>) -> (String, String) {
         let (mut progress, mut out, mut notes) = (Progress::new(args), Vec::new(), Vec::new());
-        for mut message in messages {
-            notes.extend(progress.accept(&mut message)?);
+        for message in messages {
+            notes.extend(progress.accept(&message));
             out.extend(message.chunk);
         }
-        notes.extend(progress.finish()?);
-        Ok((String::from_utf8(out).unwrap(), notes.join("\n")))
+        notes.extend(progress.finish());
+        (String::from_utf8(out).unwrap(), notes.join("\n"))
     }
 
     #[test]
     fn all_that_is_left_out_is_said() {
-        let notes = |text, start| printed(args(), vec![message("n1", text, Some(start))]).unwrap().1;
+        let notes = |text, start| printed(args(), vec![message("n1", text, Some(start))]).1;
         let whole = LogStart { instances: 1, ..LogStart::default() };
         assert_eq!(notes("a\n", whole.clone()), "");
         assert_eq!(notes("", whole.clone()), "holdfast: instance 0 of web has written nothing yet");
@@ -304,17 +266,7 @@ mod tests {
         ];
         let notes = "holdfast: 9 bytes of output are missing here: n2 dropped them before they were read\n\
                      -- web now runs on n3 --\nholdfast: web has completed";
-        let found = printed(LogsArgs { follow: true, ..args() }, messages).unwrap();
+        let found = printed(LogsArgs { follow: true, ..args() }, messages);
         assert_eq!(found, ("a\nb\nc\n".to_owned(), notes.to_owned()));
-    }
-
-    #[test]
-    fn an_older_agent_isnt_taken_for_one_that_selects() {
-        let full = || vec![message("n1", &format!("ken\n{}", "one\n".repeat(16_383)), None)];
-        let (out, notes) = printed(args(), full()).unwrap();
-        assert!(out.starts_with("one\n") && notes.contains("only the newest 64.0 KiB"), "{notes}");
-        assert_eq!(printed(args(), vec![message("n1", "a\n", None)]).unwrap(), ("a\n".into(), String::new()));
-        let refused = printed(LogsArgs { lines: Some(5), ..args() }, full()).unwrap_err().to_string();
-        assert!(refused.contains("older version without --lines"), "{refused}");
     }
 }

@@ -10,17 +10,16 @@ use holdfast_proto::v1::{self, PartitionHandling};
 
 const NODES_NAMED: usize = 5;
 
-/// An older agent sends no `handling`.
-pub fn describe(spec: &WorkloadSpec, handling: Option<&PartitionHandling>) -> String {
+pub fn describe(spec: &WorkloadSpec, handling: &PartitionHandling) -> String {
     if spec.storage.has_servers() {
         return format!(
             "the primary {}; a standby takes over, and standbys run on",
             at_expiry(spec, handling)
         );
     }
-    let lease = match handling.map(PartitionHandling::lease) {
-        Some(v1::LeaseKind::Short) => LeaseKind::Short,
-        Some(v1::LeaseKind::Long) => LeaseKind::Long,
+    let lease = match handling.lease() {
+        v1::LeaseKind::Short => LeaseKind::Short,
+        v1::LeaseKind::Long => LeaseKind::Long,
         _ => spec.lease(),
     };
     let here = match lease {
@@ -39,14 +38,14 @@ pub fn describe(spec: &WorkloadSpec, handling: Option<&PartitionHandling>) -> St
 }
 
 /// What happens when the short lease expires.
-fn at_expiry(spec: &WorkloadSpec, handling: Option<&PartitionHandling>) -> String {
+fn at_expiry(spec: &WorkloadSpec, handling: &PartitionHandling) -> String {
     if spec.freeze_for_ms() == 0 {
         return "is killed within seconds".to_owned();
     }
     let paused = format!("is paused within seconds, for up to {}", span(spec.freeze_for_ms()));
-    let Some(handling) = handling.filter(|handling| !handling.nodes_without_pause.is_empty()) else {
+    if handling.nodes_without_pause.is_empty() {
         return paused;
-    };
+    }
     let nodes = match handling.nodes_without_pause.len() {
         ..=NODES_NAMED => handling.nodes_without_pause.join(", "),
         count => format!("{count} hosts"),
@@ -67,7 +66,7 @@ mod tests {
         let said = |lease: v1::LeaseKind, nodes: &[&str], others_can_pause| {
             let nodes_without_pause = nodes.iter().map(ToString::to_string).collect();
             let handling = PartitionHandling { lease: lease.into(), nodes_without_pause, others_can_pause };
-            describe(&WorkloadSpec::new("db", Kind::Singleton, &["db"]), Some(&handling))
+            describe(&WorkloadSpec::new("db", Kind::Singleton, &["db"]), &handling)
         };
         let short = v1::LeaseKind::Short;
         assert!(said(short, &[], true).starts_with("an instance is paused within seconds, for up to 1 min;"));

@@ -26,8 +26,8 @@ const NODES_NAMED: usize = 5;
 const FAILURES_SEARCHED: u32 = 5;
 
 /// Why a workload isn't healthy yet.
-pub struct Obstacle {
-    pub text: String,
+struct Obstacle {
+    text: String,
     /// The index of the instance that the text is about.
     index: Option<u32>,
 }
@@ -183,7 +183,7 @@ fn has_failed(instance: &Instance) -> bool {
 }
 
 /// `None` if nothing is known to be wrong.
-pub fn obstacle(workload: &Workload) -> Option<Obstacle> {
+fn obstacle(workload: &Workload) -> Option<Obstacle> {
     if let Some(problem) = super::database::roles(workload).and_then(|database| database.problems.last()) {
         return Some(Obstacle { text: or_dash(problem), index: None });
     }

@@ -13,7 +13,7 @@ pub fn summary(protection: &Protection) -> String {
     format!("{state}: {}", parts.join("; "))
 }
 
-/// The lines for `workload show`. An older agent sends no protection.
+/// The lines for `workload show`.
 pub fn describe(workload: &Workload) -> Vec<(&'static str, String)> {
     let Some(protection) = &workload.protection else { return Vec::new() };
     let notes = protection.notes.iter().map(|note| ("Note", note.clone()));

@@ -130,7 +130,7 @@ pub fn show(workload: &Workload, view: RenderContext) -> String {
     lines.extend(super::outdated::describe(workload));
     addresses::describe(workload, &mut lines);
     if let Some(spec) = &workload.spec {
-        describe(spec, workload.partition_handling.as_ref(), &mut lines);
+        describe(spec, &workload.partition_handling.clone().unwrap_or_default(), &mut lines);
     }
     lines.extend(workload.volume.iter().map(|volume| ("Volume", super::volume::describe_usage(volume))));
     let upgrade = workload.database.as_ref().and_then(|database| database.upgrade.as_ref());

@@ -8,7 +8,7 @@ use holdfast_proto::v1::{
     WorkloadSpec, file_spec, secret_source::Source,
 };
 
-pub fn describe(spec: &WorkloadSpec, handling: Option<&PartitionHandling>, lines: &mut Vec<(&str, String)>) {
+pub fn describe(spec: &WorkloadSpec, handling: &PartitionHandling, lines: &mut Vec<(&str, String)>) {
     lines.push(("Priority", spec.priority.to_string()));
     let protocols = holdfast_config::workload::message::from_wire(spec)
         .map(|spec| spec.port_protocols)
@@ -307,7 +307,7 @@ mod tests {
         let spec =
             holdfast_config::workload::parse("w.toml", &format!("[workload.w]\n{keys}")).unwrap().remove(0);
         let mut lines = Vec::new();
-        describe(&spec, None, &mut lines);
+        describe(&spec, &PartitionHandling::default(), &mut lines);
         lines.into_iter().find(|(found, _)| *found == name).unwrap_or_default().1
     }
 
@@ -379,7 +379,7 @@ mod tests {
             ));
             let says = |spec: &WorkloadSpec, words: &str| {
                 let mut lines = Vec::new();
-                describe(spec, None, &mut lines);
+                describe(spec, &PartitionHandling::default(), &mut lines);
                 lines.iter().any(|(_, text)| text.contains(words))
             };
 

@@ -37,7 +37,7 @@ impl Reporter {
     }
 }
 
-/// One line for each transfer. An error, such as that of an older agent, must not fail the command.
+/// One line for each transfer. An error must not fail the command.
 pub async fn lines(client: &CliClient, workload: &Workload) -> Vec<String> {
     let has_data = workload.spec.as_ref().is_some_and(|spec| spec.data.is_some());
     if !has_data && workload.database.is_none() {

@@ -1,11 +1,7 @@
 //! `holdfast workload apply --wait`: follows changes until all instances are healthy, or the change is rolled back. A
 //! `once` workload must have completed; if it fails, the command ends with its exit code.
 
-use super::{
-    arrival,
-    progress::{Progress, obstacle},
-    state,
-};
+use super::{arrival, progress::Progress, state};
 use crate::{
     client::{CliClient, ClientError},
     error::CliError,
@@ -262,32 +258,23 @@ fn outcome(workload: &Workload, version: u64) -> Option<Result<&'static str, Str
             Some(Err(format!("version {version} was rolled back: {why}")))
         }
         VersionState::Earlier => Some(Err("it was changed again".into())),
-        VersionState::Current | VersionState::Unspecified => in_force(workload),
+        VersionState::Current | VersionState::Unspecified => in_force(workload).map(Ok),
     }
 }
 
 /// The same for a version that no change replaces any more.
-fn in_force(workload: &Workload) -> Option<Result<&'static str, String>> {
+fn in_force(workload: &Workload) -> Option<&'static str> {
     if workload.stopped {
-        return Some(Ok("stays stopped"));
+        return Some("stays stopped");
     }
     match workload.kind() {
-        WorkloadKind::Cron => Some(Ok("runs at its next time")),
+        WorkloadKind::Cron => Some("runs at its next time"),
         WorkloadKind::Once => {
-            let all = |wanted: InstanceState| {
-                !workload.instances.is_empty()
-                    && workload.instances.iter().all(|instance| instance.state() == wanted)
-            };
-            if all(InstanceState::Completed) {
-                return Some(Ok("has completed"));
-            }
-            // Older releases count no attempts, and repeat it for ever.
-            let gives_up =
-                workload.instances.iter().any(|instance| instance.keeps_failing && instance.attempts == 0);
-            (gives_up && all(InstanceState::Failed))
-                .then(|| Err(obstacle(workload).map(|why| why.text).unwrap_or_default()))
+            let has_completed = |instance: &Instance| instance.state() == InstanceState::Completed;
+            (!workload.instances.is_empty() && workload.instances.iter().all(has_completed))
+                .then_some("has completed")
         }
-        _ => (workload.healthy >= workload.desired).then_some(Ok(HEALTHY)),
+        _ => (workload.healthy >= workload.desired).then_some(HEALTHY),
     }
 }
 
@@ -356,18 +343,14 @@ mod tests {
 
     #[test]
     fn a_job_must_have_completed() {
-        let job = |state: InstanceState, restarted: bool| {
-            let detail = Some("ended with exit code 1".to_owned());
-            let instance =
-                Instance { state: state.into(), detail, keeps_failing: restarted, ..Instance::default() };
+        let job = |state: InstanceState| {
+            let instance = Instance { state: state.into(), ..Instance::default() };
             let kind = WorkloadKind::Once.into();
             Workload { name: "migrate".into(), kind, instances: vec![instance], ..Workload::default() }
         };
-        assert_eq!(in_force(&job(InstanceState::Starting, false)), None);
-        assert_eq!(in_force(&job(InstanceState::Running, false)), None);
-        assert_eq!(in_force(&job(InstanceState::Completed, false)), Some(Ok("has completed")));
-        assert_eq!(in_force(&job(InstanceState::Failed, false)), None, "it is started again");
-        let failed = in_force(&job(InstanceState::Failed, true)).unwrap().unwrap_err();
-        assert_eq!(failed, "instance 0 of migrate: ended with exit code 1");
+        assert_eq!(in_force(&job(InstanceState::Starting)), None);
+        assert_eq!(in_force(&job(InstanceState::Running)), None);
+        assert_eq!(in_force(&job(InstanceState::Completed)), Some("has completed"));
+        assert_eq!(in_force(&job(InstanceState::Failed)), None, "it is started again");
     }
 }

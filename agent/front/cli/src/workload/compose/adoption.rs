@@ -6,7 +6,7 @@ use super::{
     images, mismatch,
     sources::{self, Sources},
 };
-use crate::{client::CliClient, error::CliError, error_json};
+use crate::{client::CliClient, error::CliError};
 use holdfast_compose::{
     config::Request,
     project::{Original, Project},
@@ -27,8 +27,6 @@ pub struct Site {
     file: String,
     /// Those that Compose itself has created for the project there.
     containers: Vec<ExaminedContainer>,
-    /// False while the cluster has agents of release 0.3.
-    pub knows_as_compose: bool,
 }
 
 impl Site {
@@ -48,26 +46,11 @@ impl Site {
             file: file.clone(),
             ..Default::default()
         };
-        let found = client.examine_project(question).await.map_err(CliError::from).map_err(|error| {
-            match error_json::code(&error) == "unimplemented" {
-                true => CliError::Failed(
-                    "nothing was applied: the agent is too old for Compose projects; upgrade all hosts first"
-                        .to_owned(),
-                ),
-                false => error,
-            }
-        })?;
+        let found = client.examine_project(question).await?;
         let is_source = from.is_some() || found.host == holdfast_docker::project::host_identity();
         let project = if is_new && is_source { found.project } else { project };
         let file = if is_new { file } else { String::new() };
-        Ok(Self {
-            node: found.node,
-            is_source,
-            project,
-            file,
-            containers: found.containers,
-            knows_as_compose: found.knows_as_compose,
-        })
+        Ok(Self { node: found.node, is_source, project, file, containers: found.containers })
     }
 
     pub fn node(&self) -> &str {

@@ -1,7 +1,7 @@
 //! Decides whether a volume or directory of a host is newer than the data of a workload. If both were written, the operator
 //! must choose.
 
-use crate::{client::CliClient, data, error::CliError, error_json};
+use crate::{client::CliClient, data, error::CliError};
 use cluster_core::time::{WallTime, date_and_time};
 use holdfast_common::size::size;
 use holdfast_compose::project::{Choice, Project, Source};
@@ -46,10 +46,7 @@ pub enum Age {
 
 /// The image that was written last, of those with which a workload of this name could continue.
 pub async fn newest_image(client: &CliClient, name: &str) -> Result<Option<StoredData>, CliError> {
-    let listed = match data::list::all(client, name).await {
-        Err(error) if error_json::code(&error) == "unimplemented" => return Ok(None),
-        listed => listed?.data,
-    };
+    let listed = data::list::all(client, name).await?.data;
     let may_continue = |data: &StoredData| {
         data.kind() == StoredDataKind::Image
             && !matches!(data.state(), StoredDataState::Outdated | StoredDataState::Diverged)

@@ -24,7 +24,7 @@ impl Directories {
     pub fn of(translation: &Translation) -> Self {
         let project = &translation.project;
         let required_paths = project.host_paths.difference(&project.created_paths).cloned().collect();
-        // Agents of release 0.3 know neither list.
+        // A project with the rules of release 0.3 is stored without these lists, and `apply` must leave it unchanged.
         if !project.as_compose {
             return Self { places: BTreeMap::new(), volumes: Vec::new(), required_paths };
         }

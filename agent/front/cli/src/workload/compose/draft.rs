@@ -271,7 +271,7 @@ impl Draft {
 
     /// Without `natures` and `offers`, for which the cluster must be asked.
     fn options(&self, args: &ComposeArgs, earlier: Option<&Project>, site: &adoption::Site) -> Options {
-        let new = Project { as_compose: site.knows_as_compose, ..Project::default() };
+        let new = Project { as_compose: true, ..Project::default() };
         let present = earlier.unwrap_or(&new);
         Options {
             as_compose: args.as_compose || present.as_compose,

@@ -202,9 +202,6 @@ impl Projects {
             };
             let notes: Vec<String> = project.notes.iter().filter(is_shown).cloned().collect();
             change.notes.splice(0..0, notes);
-            // The notes say what has changed in the project itself. An agent of release 0.3 lists its file, too.
-            let own = Installation::of(&project.spec.name).project().display().to_string();
-            change.diff.retain(|line| line.get(4..).is_none_or(|rest| !rest.starts_with(&own)));
         }
     }
 

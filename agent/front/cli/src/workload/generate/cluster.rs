@@ -27,12 +27,7 @@ pub async fn ask(session: &Session, packages: &BTreeSet<String>) -> Result<Clust
     });
     let answers = nodes.into_iter().take(HOSTS_ASKED).map(async |node| {
         let answer = search(&client, &node.id, packages).await.map_err(|error| error.to_string());
-        let missing = answer.and_then(|answer| {
-            answer
-                .missing_packages
-                .map(|missing| missing.names)
-                .ok_or_else(|| "its agent has an older version".into())
-        });
+        let missing = answer.map(|answer| answer.missing_packages.unwrap_or_default().names);
         (node.name, missing)
     });
     Ok(Cluster { others: futures::future::join_all(answers).await.into_iter().collect(), this_node })
