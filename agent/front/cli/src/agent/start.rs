@@ -10,7 +10,12 @@ use holdfast_common::{
     start_note::{self, Note},
 };
 use holdfast_config::{AGENT_FILE, AgentConfig, ConfigError};
-use std::{path::Path, process::ExitCode, time::Duration};
+use std::{
+    fs::Metadata,
+    path::Path,
+    process::ExitCode,
+    time::{Duration, SystemTime},
+};
 
 /// Set by `holdfast.service`.
 const WAIT_FOR_SETTINGS: &str = "HOLDFAST_WAIT_FOR_SETTINGS";
@@ -21,6 +26,8 @@ const UNDECIDED: &str = "this host belongs to no cluster yet. On the first host 
 
 pub fn run(args: &AgentArgs, token: Option<&str>, entry: Entry) -> Result<ExitCode, CliError> {
     let load = || holdfast_config::load(args.config.clone(), args.dev, args.flags(token.map(str::to_owned)));
+    let file = args.config.as_deref().unwrap_or(Path::new(AGENT_FILE));
+    let written_before = written_at(file);
     let config = match load() {
         Ok(config) => config,
         Err(error) if error.may_pass() => {
@@ -30,7 +37,7 @@ pub fn run(args: &AgentArgs, token: Option<&str>, entry: Entry) -> Result<ExitCo
         }
         Err(error) => return Err(CliError::Settings(error)),
     };
-    let config = await_start(config, load);
+    let config = await_start(config, || written_at(file) == written_before, load);
     if args.config.is_none() && !args.dev && !Path::new(AGENT_FILE).exists() {
         let data_dir = config.data_dir.display();
         eprintln!(
@@ -40,10 +47,20 @@ pub fn run(args: &AgentArgs, token: Option<&str>, entry: Entry) -> Result<ExitCo
     Ok((entry.agent)(config))
 }
 
-/// Reads the settings again and again until the agent may start.
-fn await_start(first: AgentConfig, load: impl Fn() -> Result<AgentConfig, ConfigError>) -> AgentConfig {
+/// `None` for a pipe, which can't be read again.
+fn written_at(file: &Path) -> Option<SystemTime> {
+    file.metadata().ok().filter(Metadata::is_file)?.modified().ok()
+}
+
+/// Reads the settings again and again until the agent may start. `is_first_current`: whether the file is as it was when
+/// `first` was read. `holdfast join` may have finished since.
+fn await_start(
+    first: AgentConfig,
+    is_first_current: impl Fn() -> bool,
+    load: impl Fn() -> Result<AgentConfig, ConfigError>,
+) -> AgentConfig {
     let is_service = std::env::var(WAIT_FOR_SETTINGS).is_ok_and(|value| value == "true");
-    let (mut loaded, mut is_settled) = (Ok(first), true);
+    let (mut loaded, mut is_settled) = (Ok(first), None);
     loop {
         let why = match loaded {
             Ok(config) => {
@@ -52,7 +69,7 @@ fn await_start(first: AgentConfig, load: impl Fn() -> Result<AgentConfig, Config
                     Some("it waits until `holdfast join` is done".to_owned())
                 } else if is_service && would_found_unasked(&config) {
                     Some(UNDECIDED.to_owned())
-                } else if is_settled {
+                } else if is_settled.unwrap_or_else(&is_first_current) {
                     start_note::set(Note::Runs);
                     return config;
                 } else {
@@ -62,7 +79,7 @@ fn await_start(first: AgentConfig, load: impl Fn() -> Result<AgentConfig, Config
             }
             Err(error) => Some(format!("its settings can't be used: {error}")),
         };
-        is_settled = why.is_none();
+        is_settled = Some(why.is_none());
         if let Some(why) = why {
             if start_note::set(Note::Waits(why.clone())) {
                 eprintln!("holdfast: {why}");
@@ -97,11 +114,23 @@ mod tests {
     use super::*;
     use holdfast_config::Context;
 
-    fn waits(data_dir: &Path, more: &str) -> bool {
+    fn settings(data_dir: &Path, more: &str) -> AgentConfig {
         let text = format!("name = 'a'\ndata_dir = {data_dir:?}\nlisten.grpc = '127.0.0.1:1'\n{more}");
-        would_found_unasked(
-            &holdfast_config::load_text(Path::new("a.toml"), &text, &Context::default()).unwrap(),
-        )
+        holdfast_config::load_text(Path::new("a.toml"), &text, &Context::default()).unwrap()
+    }
+
+    fn waits(data_dir: &Path, more: &str) -> bool {
+        would_found_unasked(&settings(data_dir, more))
+    }
+
+    #[test]
+    fn settings_that_were_replaced_during_the_start_are_read_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let zone = |is_first_current: bool| {
+            let first = settings(dir.path(), "zone = 'old'");
+            await_start(first, || is_first_current, || Ok(settings(dir.path(), "zone = 'new'"))).zone
+        };
+        assert_eq!([zone(true), zone(false)], ["old", "new"]);
     }
 
     #[test]
