@@ -4,7 +4,7 @@ use crate::{
     DataError, Restored, Settings, Snapshot,
     backup::backup_with,
     directory::links,
-    finish_interrupted, keep, last_backup, list, output,
+    finish_interrupted, keep, keep_volume, last_backup, list, output,
     restic::cleaner::{self, Cleaner},
     restore_if_needed, restore_once, save_left,
     snapshot::for_people,
@@ -61,7 +61,7 @@ fn run(command: &str, open_view: OpenView) -> Result<(), DataError> {
         }
         "finish" => finish_interrupted(settings)?,
         "keep" => keep(settings)?,
-        "keep-volume" => crate::restore::keep_volume(settings)?,
+        "keep-volume" => keep_volume(settings)?,
         "restore" => drop(restore_once(settings, request.snapshot.as_deref())?),
         "last-backup" => {
             let snapshot = last_backup(settings)?;

@@ -75,6 +75,9 @@ pub struct Settings {
     /// The directory is a new volume, whose files may only be those that a package has installed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_unproven: bool,
+    /// The service has run on this volume. From then on, only an order restores a snapshot into it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_served: bool,
     /// The workload's user. It owns a data directory that is created, and runs the hooks.
     #[serde(default)]
     pub user: Option<String>,
@@ -115,7 +118,7 @@ pub struct Settings {
     /// A directory of the agent, for what must be known while a data directory isn't mounted.
     #[serde(default)]
     pub state_dir: Option<PathBuf>,
-    /// What the cluster knows about the data. `None`: an older cluster, which leaves the choice to the records.
+    /// What the cluster knows about the data. `None`: nothing, as in a rehearsal.
     #[serde(default)]
     pub known: Option<Known>,
 }

@@ -2,21 +2,21 @@
 
 use crate::{
     DataError, Known, Origin, Restored, Settings, Snapshot,
-    directory::{Directory, access, mounts, record::Record},
+    directory::{Directory, access, last_start, record::Record},
     finish_interrupted, output,
     restic::{Restic, listing::Listing, repository::without_credentials},
     restore::{begin_empty, is_newer, restore_by_records, restore_snapshot},
     snapshot::for_people,
 };
 use cluster_core::{text::ToText, time::span};
-use holdfast_common::clock;
+use holdfast_common::{clock, mounts};
 
 /// Gives the instance the newest data before it starts.
 ///
 /// - The directory is kept if the newest data is in it. This needs no access to the store.
 /// - If that data was replaced here, it is put back.
 /// - Otherwise the newest snapshot is restored. The store must have the newest one that the cluster knows.
-/// - If nothing is known, or the cluster is older than [`Known`], [`restore_by_records`] decides.
+/// - If nothing is known, [`restore_by_records`] decides.
 ///
 /// # Errors
 /// The newest data can't be had, and what would be lost exceeds the limit. The data directory is as it was.
@@ -27,12 +27,8 @@ pub fn restore_if_needed(settings: &Settings) -> Result<Restored, DataError> {
     directory.restrict_copies();
     // A person may have renamed a replaced copy to the data directory.
     access::release(&directory.path).map_err(DataError::io("change the owner of", &directory.path))?;
-    let Some(known) = &settings.known else { return restore_by_records(settings) };
-    let restored = Start { settings, known, directory }.run()?;
-    if let Err(error) = mounts::remember(settings, &Directory::find(settings)?) {
-        output::print(&format!("can't remember the disk of {}: {error}", settings.path));
-    }
-    Ok(restored)
+    let known = &settings.known.clone().unwrap_or_default();
+    last_start::around(settings, || Start { settings, known, directory }.run())
 }
 
 struct Start<'a> {
@@ -52,7 +48,7 @@ impl Start<'_> {
         }
         let remembered = || {
             let matters = self.known.here.is_some() && !self.known.accept_loss;
-            matters.then(|| mounts::remembered_missing(self.settings, &self.directory)).flatten()
+            matters.then(|| last_start::missing_mount(self.settings, &self.directory)).flatten()
         };
         if let Some(mount_point) = mounts::missing(&self.directory.path).or_else(remembered) {
             let (workload, path) = (self.settings.workload.clone(), self.directory.path.clone());
@@ -83,8 +79,8 @@ impl Start<'_> {
         })
     }
 
-    /// Whether the directory's data is as new as the newest snapshot. A cluster that was recovered, or that ran an older
-    /// version, may not know where the newest data is.
+    /// Whether the directory's data is as new as the newest snapshot. A cluster that was recovered, or whose ledger is
+    /// from before feature level 3, may not know where the newest data is.
     fn is_current(&self, snapshots: &[Snapshot]) -> Result<bool, DataError> {
         let record = self.directory.record();
         let is_older = |snapshot: &Snapshot| !is_newer(snapshot, record.as_ref(), self.settings);

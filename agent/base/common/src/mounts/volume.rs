@@ -40,8 +40,8 @@ pub trait FrozenView {
 }
 
 /// Syncs the volume that is mounted at this path, and mounts a view of it. The calling thread gets a mount namespace of its
-/// own, and the view lasts as long as that. `None` if the path is no volume.
-pub type OpenView = fn(&Path) -> io::Result<Option<Box<dyn FrozenView>>>;
+/// own, and the view lasts as long as that.
+pub type OpenView = fn(&Path) -> io::Result<Box<dyn FrozenView>>;
 
 /// The file with the number of bytes that should be free.
 pub struct SpaceRequests(PathBuf);

@@ -47,10 +47,10 @@ struct View {
 ///
 /// # Errors
 /// The view can't begin, or can't be mounted.
-pub fn open_view(path: &Path) -> io::Result<Option<Box<dyn FrozenView>>> {
-    let Some(run) = RunDirectory::of_mount(path).filter(|run| run.views().exists()) else { return Ok(None) };
+pub fn open_view(path: &Path) -> io::Result<Box<dyn FrozenView>> {
+    let run = RunDirectory::of_mount(path).ok_or_else(|| io::Error::other("no volume is mounted there"))?;
     rustix::fs::syncfs(File::open(path)?).at("sync", path).map_err(io::Error::other)?;
-    Ok(Some(Box::new(View::open(&run).map_err(io::Error::other)?)))
+    Ok(Box::new(View::open(&run).map_err(io::Error::other)?))
 }
 
 impl View {

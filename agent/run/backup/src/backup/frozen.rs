@@ -1,7 +1,7 @@
 //! Writes the snapshot of a volume from a view, so that all its files are of one moment.
 
 use super::write::{Source, Summary, forget, write};
-use crate::{DataError, Snapshot, directory::Directory, output, restic::Restic};
+use crate::{DataError, Snapshot, directory::Directory, restic::Restic};
 use holdfast_common::mounts::{
     bind,
     volume::{FrozenView, OpenView},
@@ -19,7 +19,6 @@ use std::{
 /// A write changes the time of its file first, and may then take this long.
 const WRITES_WITHIN: SignedDuration = SignedDuration::from_secs(60);
 
-/// Reads the live files if the volume has no views.
 pub(super) fn write_view(
     restic: &Restic<'_>,
     directory: &Directory,
@@ -30,12 +29,7 @@ pub(super) fn write_view(
     let failed = |source| DataError::View { path: directory.path.clone(), source };
     let began = Timestamp::now();
     let in_own_namespace = || {
-        let Some(view) = open_view(&directory.path).map_err(failed)? else {
-            output::print(
-                "the volume's server is of an earlier release, so the files are read while they change",
-            );
-            return write(restic, directory, &tags, source);
-        };
+        let view = open_view(&directory.path).map_err(failed)?;
         let source = if matches!(source, Source::InUse) { Source::AsOf(began) } else { source };
         let written = show_at_path(view.as_ref(), directory, began)
             .map_err(failed)

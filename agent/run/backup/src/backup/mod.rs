@@ -9,11 +9,11 @@ mod write;
 
 use crate::{
     DataError, Settings, Snapshot,
-    directory::{Directory, Work, mounts, record::Record},
+    directory::{Directory, Work, last_start, record::Record},
     output,
     restic::{Restic, process::Job, repository::Repository},
 };
-use holdfast_common::mounts::volume::OpenView;
+use holdfast_common::mounts::{self, volume::OpenView};
 use std::{
     fs, thread,
     time::{Duration, Instant},
@@ -37,7 +37,7 @@ const LAST_OPENS_WITHIN: Duration = Duration::from_secs(20);
 /// # Errors
 /// There is no new snapshot, except after an error of the `after` hook, or of the removal of old snapshots.
 pub fn backup(settings: &Settings) -> Result<Option<Snapshot>, DataError> {
-    backup_with(settings, |_| Ok(None))
+    backup_with(settings, |_| Err(std::io::ErrorKind::Unsupported.into()))
 }
 
 /// The same, but a volume is read from a view.
@@ -161,7 +161,7 @@ fn check_mounted(settings: &Settings, directory: &Directory) -> Result<(), DataE
         return Ok(());
     }
     let path = directory.path.clone();
-    match mounts::missing(&path).or_else(|| mounts::remembered_missing(settings, directory)) {
+    match mounts::missing(&path).or_else(|| last_start::missing_mount(settings, directory)) {
         Some(mount_point) => {
             Err(DataError::NotMounted { workload: settings.workload.clone(), path, mount_point })
         }

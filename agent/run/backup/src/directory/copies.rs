@@ -59,7 +59,7 @@ impl Directory {
         self.own_path(false, "replaced-*").display().to_string()
     }
 
-    /// Lets only root enter the copies, also those that an older release or an interrupted restore left open.
+    /// Lets only root enter the copies, also those that were left open, as by an interrupted restore.
     pub fn restrict_copies(&self) {
         for copy in self.copy_paths() {
             let path = copy.display();

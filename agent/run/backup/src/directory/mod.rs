@@ -6,15 +6,15 @@
 
 pub(super) mod access;
 mod copies;
+pub(super) mod last_start;
 pub(super) mod links;
-pub(super) mod mounts;
 pub(super) mod record;
 pub(super) mod walk;
 
 use crate::{DataError, Settings};
 use access::Access;
 use cluster_core::ids::Generation;
-use holdfast_common::{files::sync_parent, kernel::sync_tree, mounts::is_mount_point};
+use holdfast_common::{files::sync_parent, kernel::sync_tree, mounts};
 use record::Record;
 use rustix::{
     fs::{CWD, FlockOperation, RenameFlags, StatVfs, StatVfsMountFlags, flock, renameat_with, statvfs},
@@ -67,7 +67,7 @@ impl Directory {
         if !path.is_dir() {
             return Err(DataError::io("use", given)(io::ErrorKind::NotADirectory.into()));
         }
-        let is_mount = is_mount_point(&path).map_err(DataError::io("read", given))?;
+        let is_mount = mounts::is_mount_point(&path).map_err(DataError::io("read", given))?;
         let mut inner = mounts::mounted();
         inner.retain(|mount| mount.starts_with(&path) && *mount != path);
         inner.sort();

@@ -19,7 +19,6 @@ use std::{fs, ops::Not, os::unix::fs::MetadataExt as _, path::Path};
 const ATTRIBUTE: &str = "user.holdfast";
 const MAX_BYTES: usize = 1_024;
 
-/// Older builds read only the first two fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub cluster: ClusterId,
@@ -80,6 +79,11 @@ impl Record {
         Self { cluster: settings.cluster, generation: settings.generation, ..Self::default() }
     }
 
+    /// Whether a restore into the directory began, and didn't finish.
+    pub fn is_interrupted(&self) -> bool {
+        self.generation == Generation(0)
+    }
+
     /// Whether the placement of these settings wrote it.
     pub fn is_of(&self, settings: &Settings) -> bool {
         self.generation == settings.generation && self.cluster == settings.cluster
@@ -137,15 +141,8 @@ mod tests {
         assert_eq!(Record::read(&data, &dir.path().join("other")), Some(record));
     }
 
-    /// As the first released builds read it.
-    #[derive(Deserialize)]
-    struct Released {
-        cluster: ClusterId,
-        generation: Generation,
-    }
-
     #[test]
-    fn older_builds_can_read_the_largest_record() {
+    fn the_largest_record_fits_and_that_of_the_first_release_is_read() {
         let id = "f".repeat(64);
         let json = format!(
             r#"[{{"id":"{id}","time":"9999-12-30T00:00:00Z","hostname":"{id}",
@@ -166,8 +163,6 @@ mod tests {
         for record in [record, failed] {
             let json = serde_json::to_vec(&record).unwrap();
             assert!(json.len() < 1_000, "{}", json.len());
-            let read: Released = serde_json::from_slice(&json).unwrap();
-            assert_eq!((read.cluster, read.generation), (record.cluster, record.generation));
             assert_eq!(serde_json::from_slice::<Record>(&json).unwrap(), record);
         }
         let released = br#"{"cluster":5,"generation":7}"#;

@@ -1,11 +1,12 @@
 //! Where the snapshots of a workload are, in restic's notation.
 
 use super::{locks::POLL, process::kill};
-use crate::{DataError, directory::mounts};
+use crate::DataError;
 use cluster_core::text::{
     Text, ToText,
     catalogue::{backups, general},
 };
+use holdfast_common::mounts;
 use holdfast_common::store::OF_RESTIC;
 use std::{
     env, fs,

@@ -9,18 +9,18 @@ pub(super) mod sparse;
 
 use crate::{
     DataError, Origin, Settings, Snapshot,
-    directory::{Directory, links, mounts, record::Record},
+    directory::{Directory, last_start, links, record::Record},
     output,
     restic::{Restic, listing::Listing},
     restore_if_needed,
     snapshot::{self, for_people},
 };
-use cluster_core::{
-    ids::Generation,
-    text::{Text, ToText},
-};
+use cluster_core::text::{Text, ToText};
 use download::Download;
-use holdfast_common::transfer::{Kind, Transfer};
+use holdfast_common::{
+    mounts,
+    transfer::{Kind, Transfer},
+};
 use std::{fs, path::PathBuf};
 
 /// What [`crate::restore_if_needed`] found.
@@ -40,7 +40,7 @@ pub enum Restored {
 ///   either, the service begins with an empty directory that belongs to its user.
 /// - Data that a placement wrote on this node is replaced only if there is a snapshot of a later placement.
 /// - Other data, such as what an operator copied to the node, is replaced only if the newest snapshot is of another
-///   placement; before feature level 3, of another node. A backup on this node makes it the newest.
+///   placement. A backup on this node makes it the newest.
 ///
 /// A start of the same placement needs no access to the repository.
 ///
@@ -60,15 +60,13 @@ pub(crate) fn restore_by_records(settings: &Settings) -> Result<Restored, DataEr
         .into_iter()
         .take_while(|snapshot| !has_data || is_newer(snapshot, found.as_ref(), settings));
     let wanted = Listing { snapshots: wanted.collect(), damage };
-    // Before feature level 3, a cluster has no way to accept a loss.
-    let may_skip = settings.known.is_none() || settings.accepts_loss();
-    match restore_newest(&restic, &directory, wanted, may_skip) {
+    match restore_newest(&restic, &directory, wanted) {
         Ok(Some(restored)) => return Ok(restored),
         Ok(None) => {}
         Err(DataError::Damaged { .. }) if settings.accepts_loss() => {
             return begin_empty(settings, &directory, Some(Origin::default()));
         }
-        Err(damage @ DataError::Damaged { .. }) if !may_skip => {
+        Err(damage @ DataError::Damaged { .. }) => {
             return Err(DataError::StartsDamaged {
                 workload: settings.workload.clone(),
                 damage: Box::new(damage),
@@ -126,7 +124,7 @@ pub fn restore(settings: &Settings, snapshot: Option<&str>) -> Result<Restored, 
         return Ok(Restored::Snapshot { snapshot, replaced });
     }
     listing.snapshots.retain(|snapshot| snapshot.belongs_to(settings) && !snapshot.after_crash);
-    match restore_newest(&restic, &directory, listing, settings.accepts_loss()) {
+    match restore_newest(&restic, &directory, listing) {
         Ok(Some(restored)) => Ok(restored),
         Ok(None) => {
             Err(DataError::NoSnapshot { repository, wanted: format!("of instance {}", settings.index) })
@@ -152,6 +150,10 @@ fn former_store_with<'a>(settings: &'a Settings, id: &str) -> Option<Restic<'a>>
 /// # Errors
 /// As for [`restore`].
 pub fn restore_once(settings: &Settings, snapshot: Option<&str>) -> Result<Restored, DataError> {
+    last_start::around(settings, || restore_unless_done(settings, snapshot))
+}
+
+fn restore_unless_done(settings: &Settings, snapshot: Option<&str>) -> Result<Restored, DataError> {
     let directory = Directory::find(settings)?;
     if directory.has_content()? && directory.record().is_some_and(|found| found.is_of(settings)) {
         directory.claim(Record::of(settings))?;
@@ -189,53 +191,55 @@ pub fn keep(settings: &Settings) -> Result<(), DataError> {
         return restore_if_needed(settings).map(drop);
     }
     output::print(&format!("{} is in use here: it stays as it is", directory.path.display()));
-    directory.claim(Record::of(settings))
+    last_start::around(settings, || directory.claim(Record::of(settings)))
 }
 
-/// A replicated volume always has the newest data, even if it is empty. Only a new one may get a snapshot.
+/// A replicated volume always has the newest data, even if it is empty. Only one that has never served may get a snapshot.
 ///
 /// # Errors
 /// As for [`keep`].
 pub fn keep_volume(settings: &Settings) -> Result<(), DataError> {
     crate::backup::finish_interrupted(settings)?;
     let directory = Directory::find(settings)?;
-    match directory.record() {
-        None if settings.is_unproven => restore_if_needed(settings).map(drop),
-        None => keep(settings),
-        Some(interrupted) if interrupted.generation == Generation(0) => restore_if_needed(settings).map(drop),
-        Some(_) => directory.claim(Record { began_empty: !directory.has_content()?, ..Record::of(settings) }),
-    }
+    last_start::around(settings, || {
+        let has_content = directory.has_content()?;
+        let needs_snapshot = match directory.record() {
+            Some(record) => record.is_interrupted(),
+            None => !settings.has_served && (settings.is_unproven || !has_content),
+        };
+        if needs_snapshot {
+            return restore_if_needed(settings).map(drop);
+        }
+        directory.claim(Record { began_empty: !has_content, ..Record::of(settings) })
+    })
 }
 
 /// Whether the snapshot is newer than the data with this record.
 pub(crate) fn is_newer(snapshot: &Snapshot, record: Option<&Record>, settings: &Settings) -> bool {
     match record {
-        // An interrupted restore.
-        Some(record) if record.generation == Generation(0) => true,
+        Some(record) if record.is_interrupted() => true,
         Some(record) if record.cluster == snapshot.cluster => snapshot.generation > record.generation,
         // The snapshot is from an earlier cluster.
         Some(record) if record.cluster == settings.cluster => false,
         // The node's name proves nothing: a new host may have it, and the empty database of a package.
-        None if settings.known.is_some() => {
-            (snapshot.cluster, snapshot.generation) != (settings.cluster, settings.generation)
-        }
-        _ => snapshot.node != settings.node,
+        None => (snapshot.cluster, snapshot.generation) != (settings.cluster, settings.generation),
+        Some(_) => snapshot.node != settings.node,
     }
 }
 
-/// Restores the first of these snapshots, or with `may_skip` the first that isn't damaged. `None`: there is certainly none.
+/// Restores the first of these snapshots, or the first that isn't damaged if a person accepts the loss. `None`: there is
+/// certainly none.
 fn restore_newest(
     restic: &Restic<'_>,
     directory: &Directory,
     listing: Listing,
-    may_skip: bool,
 ) -> Result<Option<Restored>, DataError> {
     let mut damaged = listing.damage;
     if let Some(damage) = &damaged {
         output::print(&damage.to_string());
     }
     for snapshot in listing.snapshots {
-        if damaged.is_some() && !may_skip {
+        if damaged.is_some() && !restic.settings.accepts_loss() {
             break;
         }
         match restore_snapshot(restic, restic.settings, directory, &snapshot) {

@@ -97,7 +97,9 @@ pub fn a_damaged_snapshot_is_passed_over() {
     site.write("a", "file", "good");
     backup(&site.settings("a", 1)).unwrap();
     damage_newest(&site);
-    assert!(matches!(restore_if_needed(&site.settings("b", 2)).unwrap(), Restored::Snapshot { .. }));
+    let known = Some(holdfast_backup::Known { accept_loss: true, ..Default::default() });
+    let accepted = holdfast_backup::Settings { known, ..site.settings("b", 2) };
+    assert!(matches!(restore_if_needed(&accepted).unwrap(), Restored::Snapshot { .. }));
     assert_eq!(site.read("b", "file"), "good");
     site.write("a", "file", "new");
     let error = backup(&site.settings("a", 1)).unwrap_err();

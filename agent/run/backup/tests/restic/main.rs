@@ -13,6 +13,7 @@ mod last;
 mod locks;
 mod owners;
 mod postgres;
+mod records;
 mod s3;
 mod site;
 mod starts;
@@ -51,6 +52,9 @@ const GROUPS: &[Group] = &[
             ("only_snapshots_of_this_instance_are_removed", generations::only_own_snapshots_are_removed),
             ("two_nodes_can_create_a_repository_at_once", generations::two_nodes_at_once),
             ("known_data_is_kept_or_put_back", starts::known_data_is_kept_or_put_back),
+            ("a_directory_without_its_record_keeps_its_data", records::a_directory_keeps_its_data),
+            ("an_ordered_restore_is_not_repeated", records::an_ordered_restore_is_not_repeated),
+            ("only_a_new_volume_gets_a_snapshot", records::only_a_volume_that_never_served_gets_a_snapshot),
             ("a_replaced_disk_is_noticed", starts::a_replaced_disk_is_noticed),
             (
                 "a_new_host_with_the_name_of_the_last_one_restores",
@@ -136,7 +140,7 @@ fn main() -> ExitCode {
     if let [_, data, command] = arguments.as_slice()
         && data == "data"
     {
-        return holdfast_backup::main(command, |_| Ok(None));
+        return holdfast_backup::main(command, |_| Err(std::io::ErrorKind::Unsupported.into()));
     }
     let arguments = Arguments::from_args();
     let mut trials = vec![Trial::test("only_a_restored_copy_replaces_the_database", || {

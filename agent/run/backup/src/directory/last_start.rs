@@ -1,0 +1,155 @@
+//! What a host remembers of the last start with a data directory, out of the reach of the directory's users.
+//!
+//! With it, a disk that isn't mounted is missed. And a record that a program has removed or overwritten is put back, as
+//! after `rsync -X`: without its record, the newest data would look like a stranger's.
+
+use super::{Directory, record::Record};
+use crate::{DataError, Settings, output};
+use holdfast_common::{files, mounts};
+use serde::{Deserialize, Serialize};
+use std::{
+    fs,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+    time::SystemTime,
+};
+
+/// The agent keeps it in `Settings::state_dir`.
+#[derive(PartialEq, Eq, Serialize, Deserialize)]
+struct LastStart {
+    path: PathBuf,
+    mount_point: PathBuf,
+    /// `None` on a file system that doesn't tell when a directory was created.
+    #[serde(default)]
+    claim: Option<Claim>,
+}
+
+/// The record that a start has left on one particular directory.
+#[derive(PartialEq, Eq, Serialize, Deserialize)]
+struct Claim {
+    record: Record,
+    inode: Inode,
+}
+
+#[derive(PartialEq, Eq, Serialize, Deserialize)]
+struct Inode {
+    number: u64,
+    /// A new directory may get the number of a removed one.
+    created: SystemTime,
+    changed_s: i64,
+    changed_ns: i64,
+}
+
+impl Inode {
+    fn of(path: &Path) -> Option<Self> {
+        let about = fs::metadata(path).ok()?;
+        let created = about.created().ok()?;
+        Some(Self { number: about.ino(), created, changed_s: about.ctime(), changed_ns: about.ctime_nsec() })
+    }
+
+    /// False for another directory, and for this one on a disk that was set back to an earlier time.
+    fn continues(&self, earlier: &Self) -> bool {
+        (self.number, self.created) == (earlier.number, earlier.created)
+            && (self.changed_s, self.changed_ns) >= (earlier.changed_s, earlier.changed_ns)
+    }
+}
+
+impl LastStart {
+    fn file(settings: &Settings) -> Option<PathBuf> {
+        let name = format!("{}.{}.mount", settings.workload, settings.index);
+        settings.state_dir.as_ref().map(|dir| dir.join(name))
+    }
+
+    fn read(settings: &Settings, directory: &Directory) -> Option<Self> {
+        let found: Self = serde_json::from_slice(&fs::read(Self::file(settings)?).ok()?).ok()?;
+        (found.path == directory.path).then_some(found)
+    }
+}
+
+/// Runs `prepare`, which gives the directory its data for a start, and remembers the result.
+pub(crate) fn around<T>(
+    settings: &Settings,
+    prepare: impl FnOnce() -> Result<T, DataError>,
+) -> Result<T, DataError> {
+    repair_record(settings, &Directory::find(settings)?)?;
+    let prepared = prepare()?;
+    if let Err(error) = remember(settings, &Directory::find(settings)?) {
+        output::print(&format!("can't remember this start with {}: {error}", settings.path));
+    }
+    Ok(prepared)
+}
+
+fn repair_record(settings: &Settings, directory: &Directory) -> Result<(), DataError> {
+    let Some(Claim { record, inode }) = LastStart::read(settings, directory).and_then(|last| last.claim)
+    else {
+        return Ok(());
+    };
+    let is_same_directory = Inode::of(&directory.path).is_some_and(|now| now.continues(&inode));
+    // A later start may have been interrupted before it was remembered.
+    let is_own = |found: Record| {
+        let generations = record.generation..=settings.generation.max(record.generation);
+        settings.owns(found.cluster) && (found.is_interrupted() || generations.contains(&found.generation))
+    };
+    if !is_same_directory
+        || !settings.owns(record.cluster)
+        || directory.record().is_some_and(is_own)
+        || !directory.has_content()?
+    {
+        return Ok(());
+    }
+    directory.write_record(&Record { began_empty: false, saved: None, ..record })
+}
+
+fn remember(settings: &Settings, directory: &Directory) -> Result<(), DataError> {
+    let Some(file) = LastStart::file(settings) else { return Ok(()) };
+    // The mount of a volume ends with the volume, and isn't missing then.
+    let below_volume = directory.path.parent().filter(|_| settings.is_volume);
+    let mount_point = mounts::point_of(below_volume.unwrap_or(&directory.path));
+    let claim = directory.record().zip(Inode::of(&directory.path));
+    let claim = claim.map(|(record, inode)| Claim { record, inode });
+    let start = LastStart { path: directory.path.clone(), mount_point, claim };
+    if LastStart::read(settings, directory).as_ref() == Some(&start) {
+        return Ok(());
+    }
+    let failed =
+        |error: &dyn ToString| DataError::io("write", &file)(std::io::Error::other(error.to_string()));
+    let text = serde_json::to_vec(&start).map_err(|error| failed(&error))?;
+    let parent = file.parent().unwrap_or(Path::new("/"));
+    files::create_dir(parent).and_then(|()| files::replace(&file, &[&text])).map_err(|error| failed(&error))
+}
+
+/// The mount point that the data directory was on, if it isn't mounted now.
+pub(crate) fn missing_mount(settings: &Settings, directory: &Directory) -> Option<PathBuf> {
+    let point = LastStart::read(settings, directory)?.mount_point;
+    (!mounts::mounted().contains(&point)).then_some(point)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cluster_core::ids::Generation;
+    use std::time::Duration;
+
+    #[test]
+    fn stored_files_are_read() {
+        let of_0_4: LastStart = serde_json::from_str(r#"{"path":"/srv/a","mount_point":"/srv"}"#).unwrap();
+        assert!(of_0_4.mount_point == Path::new("/srv") && of_0_4.claim.is_none());
+        let of_0_5 = r#"{"path":"/srv/a","mount_point":"/srv","claim":{"record":{"cluster":5,"generation":7},
+            "inode":{"number":12,"created":{"secs_since_epoch":9,"nanos_since_epoch":1},"changed_s":10,"changed_ns":2}}}"#;
+        let Claim { record, inode } = serde_json::from_str::<LastStart>(of_0_5).unwrap().claim.unwrap();
+        assert_eq!((record.generation, inode.number, inode.changed_s), (Generation(7), 12, 10));
+    }
+
+    #[test]
+    fn only_the_same_directory_at_a_later_time_continues_a_start() {
+        let inode = |number, created_s, changed_s| {
+            let created = SystemTime::UNIX_EPOCH + Duration::from_secs(created_s);
+            Inode { number, created, changed_s, changed_ns: 0 }
+        };
+        let at_start = inode(12, 5, 20);
+        assert!(inode(12, 5, 21).continues(&at_start));
+        assert!(!inode(13, 5, 21).continues(&at_start));
+        assert!(!inode(12, 21, 21).continues(&at_start), "it was removed and created again");
+        assert!(!inode(12, 5, 19).continues(&at_start), "the disk was set back");
+    }
+}
