@@ -1,6 +1,6 @@
 //! The condition of a node, a workload or an instance, in one word.
 //!
-//! Agents put it into their answers. Clients call the same methods, because agents of version 0.2 and before don't.
+//! Agents put it into their answers. The command line and the dashboard call the same methods.
 
 use crate::v1::{AgentState, Condition, Instance, InstanceState, Node, NodeState, Scheduling, Workload};
 

@@ -40,8 +40,6 @@ reasons! {
     RoleNeeded = "ROLE_NEEDED",
     /// The leader can't sign certificates yet.
     NoKey = "NO_KEY",
-    /// The agent doesn't know the method. It sends only the gRPC code, from which the client derives this reason.
-    Unimplemented = "UNIMPLEMENTED",
 }
 
 impl ErrorReason {

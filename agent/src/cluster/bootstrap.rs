@@ -3,7 +3,7 @@
 //!
 //! It never gives up, and one reachable seed is enough.
 
-use super::{disaster_recovery::QuorumRecovery, follow::Hints, seeds};
+use super::{disaster_recovery::QuorumRecovery, follow::Hints, seeds, versions};
 use crate::input::Input;
 use cluster_core::{
     founding::{Candidate, Effect, Event, Founding, Pledge},
@@ -12,7 +12,6 @@ use cluster_core::{
     text::{
         Text,
         catalogue::{connections, general, requests, status},
-        legacy,
     },
 };
 
@@ -185,8 +184,7 @@ impl ClusterJoiner {
                     Err(PeerError::Unreachable(_)) => None,
                 };
                 let Some(trouble) = trouble else { continue };
-                let is_removal = trouble.has(requests::CERTIFICATE_OF_REMOVED_NODE)
-                    || legacy::is_removal_of(&trouble, &self.identity.name);
+                let is_removal = trouble.has(requests::CERTIFICATE_OF_REMOVED_NODE);
                 if is_removal && !core::mem::replace(&mut removed, true) {
                     tokio::spawn(units::disable_all());
                 }
@@ -331,6 +329,9 @@ impl ClusterJoiner {
                 connections::OTHER_CLUSTER.with(&[&meeting.cluster_name, &self.identity.cluster_name]),
             ));
         }
+        if let Err(refusal) = versions::check_meeting(&self.meeting(Vec::new()), &meeting) {
+            return Ok(Some(refusal));
+        }
         for (announced, second) in &meeting.second_addresses {
             second_addresses::learn(announced, second);
         }
@@ -375,6 +376,7 @@ impl ClusterJoiner {
         for (_, answer) in discover_all(&self.peers, named, &mine, MEET_TIMEOUT).join_all().await {
             if let Ok(answer) = answer
                 && answer.cluster_name == self.identity.cluster_name
+                && versions::check_meeting(&mine, &answer).is_ok()
             {
                 self.add_waiting(&answer).await;
             }

@@ -1,10 +1,14 @@
-//! Asks the seeds and other known members at the start of an agent whether another process already uses this node's identity (a copied data
-//! directory), and whether the cluster was recovered while the agent was away.
+//! Asks the seeds and other known members at the start of an agent whether another process already uses this node's
+//! identity (a copied data directory). Their answers also show their versions, and whether the cluster was recovered while
+//! the agent was away.
 
 use super::bootstrap::{GIVE_UP_AFTER, meeting};
 use cluster_core::ids::{ClusterId, Incarnation};
 use holdfast_node::Identity;
-use holdfast_peer::{calls::PeerError, disaster_recovery::ReplacedCluster, discover::discover_all};
+use holdfast_peer::{
+    calls::{DiscoveryMessage, PeerError},
+    discover::discover_all,
+};
 use holdfast_transport::client::Peers;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -21,7 +25,7 @@ const ASKED_MAX: usize = 32;
 /// look the same, and then returns the reason. `within` limits each question: one that is down delays the start by that
 /// much.
 ///
-/// If one of them says that a recovery has replaced `cluster`, returns the new id and the notice.
+/// Returns the answers of the last round.
 pub async fn ensure_unique(
     identity: &Identity,
     incarnation: Incarnation,
@@ -29,23 +33,23 @@ pub async fn ensure_unique(
     others: &[String],
     peers: &Peers,
     within: Duration,
-) -> Result<Option<(ClusterId, Box<ReplacedCluster>)>, String> {
+) -> Result<Vec<DiscoveryMessage>, String> {
     let mine = Arc::new(meeting(identity, incarnation, Some(cluster)));
     let until = tokio::time::Instant::now() + GIVE_UP_AFTER;
     loop {
         let asked: BTreeSet<&String> =
             others.iter().filter(|a| **a != identity.address.get()).take(ASKED_MAX).collect();
         let answers = discover_all(peers, asked.into_iter().cloned(), &mine, within).join_all().await;
-        let (mut taken, mut replaced) = (None, None);
+        let (mut taken, mut met) = (None, Vec::new());
         for (_, answer) in answers {
             match answer {
                 Err(PeerError::Taken(why)) => taken = Some(why),
-                Ok(answer) => replaced = replaced.or(answer.cluster.zip(answer.replaced)),
+                Ok(answer) => met.push(answer),
                 Err(_) => {}
             }
         }
         match taken {
-            None => return Ok(replaced),
+            None => return Ok(met),
             Some(why) if tokio::time::Instant::now() >= until => return Err(why.into()),
             Some(_) => tokio::time::sleep(ASK_AGAIN).await,
         }

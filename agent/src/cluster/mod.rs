@@ -202,3 +202,4 @@ fn start_recovery(
     tasks.spawn(recovery.clone().watch_lost_nodes());
     recovery
 }
+pub mod versions;

@@ -10,7 +10,7 @@
 use cluster_core::{
     ids::NodeId,
     lease::Groups,
-    ledger::{Feature, Ledger, NodeState},
+    ledger::NodeState,
     time::WallTime,
     time_source::{SET_BACK_MS, TOLERATED_MS, adjustment, first_time},
 };
@@ -212,18 +212,7 @@ impl Timekeeper {
         let address = self.live.borrow().members.get(&leader).map(|m| m.address.clone())?;
         let (cluster, channel) = (self.membership.cluster()?, self.peers.channel(&address).ok()?);
         let (asked_at, before) = (Instant::now(), clock::host_wall_ms());
-        let time = calls::time(channel, cluster, leader, ANSWERS_WITHIN).await.ok()?;
-        let Some(time) = time else {
-            // An agent of the first release doesn't send its time. This agent then keeps its own. Others send it as soon
-            // as they know it.
-            let sends_time = |ledger: &Ledger| {
-                ledger
-                    .nodes
-                    .get(&leader)
-                    .is_some_and(|node| Feature::ClusterTime.is_in(node.profile.feature_level))
-            };
-            return if self.replica.read(sends_time) { None } else { Some(0) };
-        };
+        let time = calls::time(channel, cluster, leader, ANSWERS_WITHIN).await.ok()??;
         let took_ms = i64::try_from(asked_at.elapsed().as_millis()).unwrap_or(i64::MAX);
         let ahead = before + took_ms / 2 - i64::try_from(time.0).ok()?;
         Some(if ahead.abs() <= TOLERATED_MS { 0 } else { ahead })

@@ -2,7 +2,7 @@
 //! leaves.
 
 use crate::{
-    cluster::timekeeper::reported_ahead_ms,
+    cluster::{timekeeper::reported_ahead_ms, versions},
     context::LoopContext,
     input::Input,
     peer_calls::duplicates::duplicate_error,
@@ -11,8 +11,7 @@ use crate::{
 use cluster_core::{
     ids::{LeaseEpoch, RequestId},
     ledger::{
-        self, Body, FEATURE_LEVEL, Feature, Ledger, NodeProfile, NodeState, RejectionReason, RejoinReport,
-        Reply,
+        self, Body, FEATURE_LEVEL, Ledger, NodeProfile, NodeState, RejectionReason, RejoinReport, Reply,
     },
     membership::Membership,
     profile_change::has_missed_change,
@@ -32,8 +31,6 @@ const REFUSED_AGAIN: Duration = Duration::from_millis(1_100);
 pub struct Registration {
     context: Arc<LoopContext>,
     profile: NodeProfile,
-    /// Whether this agent knows that `profile` may have what only feature level 2 knows.
-    profile_is_whole: bool,
     /// When `NodeUp` was proposed last.
     proposed_at: Option<Instant>,
     /// The task that proposes it.
@@ -55,7 +52,6 @@ impl Registration {
     pub fn new(context: Arc<LoopContext>) -> Self {
         Self {
             profile: profile(&context.identity),
-            profile_is_whole: false,
             context,
             proposed_at: None,
             proposing: None,
@@ -90,10 +86,10 @@ impl Registration {
         if self.leaving || context.membership.cluster().is_none() {
             return;
         }
-        let reports_abilities = context.replica.read(|l| l.has(Feature::HostAbilities));
-        if reports_abilities && !self.profile_is_whole && self.answered {
-            // What the profile says from this level on decides where work may start, so it doesn't wait.
-            (self.profile_is_whole, self.proposed_at) = (true, None);
+        let check = |ledger: &Ledger| self.shows_this_session(ledger).then(|| versions::check_ledger(ledger));
+        if let Some(Err(refusal)) = context.replica.read(check) {
+            self.fatal = Some(refusal.into());
+            return;
         }
         if context.identity.address.announced().address != self.profile.address {
             (self.profile.address, self.proposed_at) = (context.identity.address.get(), None);
@@ -104,27 +100,11 @@ impl Registration {
         if self.proposed_at.is_some_and(|at| now.since(at) < again) || self.removed {
             return;
         }
-        if reports_abilities {
-            self.profile.clock_ahead_ms = reported_ahead_ms(&context.replica, me);
-            self.profile.http.clone_from(&context.identity.address.announced().http);
-            let known = context.abilities.borrow();
-            self.profile.fence_required = context.fencing.required;
-            (self.profile.cpu_millis, self.profile.memory_bytes) = (known.cpu_millis, known.memory_bytes);
-            if self.profile.lacks != known.lacks {
-                self.profile.lacks.clone_from(&known.lacks);
-            }
-            let units = || known.units.keys().map(|unit| (unit, known.running.contains(unit)));
-            if !units().eq(self.profile.units.iter().map(|(unit, runs)| (unit, *runs))) {
-                self.profile.units = units().map(|(unit, runs)| (unit.clone(), runs)).collect();
-            }
-        }
-        let needs_long_lease = context.replica.read(|l| l.has(Feature::LongLease));
-        if context.replica.read(|l| l.has(Feature::NodeAddresses)) {
-            self.profile.second_address.clone_from(&context.identity.address.announced().second_address);
-        }
+        self.update_profile();
+        let context = &self.context;
         let is_current = |n: &ledger::Node| {
             n.state == NodeState::Alive
-                && (n.long_epoch.is_long() || !needs_long_lease)
+                && n.long_epoch.is_long()
                 && n.epoch != LeaseEpoch(0)
                 && n.session == context.identity.session
                 && n.profile == self.profile
@@ -170,6 +150,25 @@ impl Registration {
         (self.proposed_at, self.answered) = (Some(now), false);
     }
 
+    fn update_profile(&mut self) {
+        let (context, profile) = (&self.context, &mut self.profile);
+        let announced = context.identity.address.announced();
+        profile.http.clone_from(&announced.http);
+        profile.second_address.clone_from(&announced.second_address);
+        profile.clock_ahead_ms = reported_ahead_ms(&context.replica, context.me());
+        profile.fence_required = context.fencing.required;
+        let known = context.abilities.borrow();
+        profile.cpu_millis = known.cpu_millis;
+        profile.memory_bytes = known.memory_bytes;
+        if profile.lacks != known.lacks {
+            profile.lacks.clone_from(&known.lacks);
+        }
+        let units = || known.units.keys().map(|unit| (unit, known.running.contains(unit)));
+        if !units().eq(profile.units.iter().map(|(unit, runs)| (unit, *runs))) {
+            profile.units = units().map(|(unit, runs)| (unit.clone(), runs)).collect();
+        }
+    }
+
     fn rejoin_report(&self, now: Instant, members: &Membership) -> RejoinReport {
         let ms = |d: Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
         let silent_ms = members.silences(now).into_iter().map(ms).collect();
@@ -208,11 +207,17 @@ impl Registration {
     }
 
     /// Whether the ledger shows this run of the agent. Then the copy is no older than the agent's start. A run that has
-    /// missed the cluster's profile doesn't count: it is about to start anew, and must not hold a lease.
+    /// missed the cluster's profile doesn't count: it is about to start anew, and must not hold a lease. Nor does
+    /// one among agents that are too old, which is about to exit.
     pub fn has_this_session(&self, ledger: &Ledger) -> bool {
+        self.shows_this_session(ledger)
+            && !has_missed_change(ledger, &self.context.timing)
+            && versions::check_ledger(ledger).is_ok()
+    }
+
+    fn shows_this_session(&self, ledger: &Ledger) -> bool {
         let identity = &self.context.identity;
         ledger.nodes.get(&identity.node).is_some_and(|n| n.session == identity.session)
-            && !has_missed_change(ledger, &self.context.timing)
     }
 
     /// Starts a task that takes this node out of the cluster. The event loop goes on meanwhile.

@@ -3,7 +3,7 @@
 
 use cluster_core::{
     ids::NodeId,
-    ledger::{AgentState, Feature, Ledger, NodeState, Scheduling},
+    ledger::{AgentState, Ledger, NodeState, Scheduling},
     text::{Text, catalogue::status},
     time::Instant,
     voters,
@@ -58,7 +58,7 @@ impl Shortfalls {
             count => count.saturating_sub(usize::from(count.is_multiple_of(2))),
         };
         // Voters are only added while all are well. Other sentences report those that aren't.
-        let can_grow = ledger.has(Feature::VoterChanges) && live.voters.keys().all(is_up);
+        let can_grow = live.voters.keys().all(is_up);
         let counts = (live.voters.len(), wanted);
         if !can_grow || counts.0 >= wanted {
             self.votes = None;

@@ -64,7 +64,7 @@ impl Files {
         spec: WorkloadSpec,
         wanted: &Wanted,
         target: Option<Target>,
-        started_with: Option<u64>,
+        started_with: u64,
     ) {
         let (installation, running) = (self.installation(spec, wanted), wanted.spec.clone());
         let work = async move {

@@ -5,7 +5,7 @@ use crate::{context::LoopContext, leader};
 use cluster_core::{
     fencing::{Effect, Fencer, Input, wanted},
     ids::{LeaseEpoch, NodeId, RequestId},
-    ledger::{AgentState, Body, Feature, Ledger, Node, NodeProfile, NodeState},
+    ledger::{AgentState, Body, Ledger, Node, NodeProfile, NodeState},
     text::{Text, ToText, catalogue::evidence},
     time::{Instant, WallTime},
 };
@@ -125,7 +125,7 @@ impl FencingTasks {
                 }
             }
         }
-        if now < self.test_due || !self.test.is_empty() || !ledger.may_use(Feature::Fencing) {
+        if now < self.test_due || !self.test.is_empty() {
             return;
         }
         self.test_due = now + TEST_EVERY;

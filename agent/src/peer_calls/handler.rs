@@ -8,6 +8,7 @@ use crate::{
         follow,
         timekeeper::time_for_others,
         transport::kind_of,
+        versions,
     },
     input::Input,
 };
@@ -100,11 +101,6 @@ pub struct Handler {
 impl Handler {
     fn check_cluster(&self, cluster: ClusterId) -> Result<(), Refused> {
         self.gossip_handler.ours(cluster)
-    }
-
-    fn check_recipient(&self, to: NodeId) -> Result<(), Refused> {
-        let me = self.identity.node;
-        if to == me { Ok(()) } else { Err(Refused::No(format!("this is node {me}, not {to}").into())) }
     }
 
     /// Passes a question to the event loop and returns its answer. The time limit is `answer_within`.
@@ -280,8 +276,9 @@ impl PeerHandler for Handler {
         Ok(self.vault.keys().to_text())
     }
 
-    fn check_request_recipient(&self, to: NodeId) -> Result<(), Refused> {
-        if to == NodeId(0) { Ok(()) } else { self.check_recipient(to) }
+    fn check_recipient(&self, to: NodeId) -> Result<(), Refused> {
+        let me = self.identity.node;
+        if to == me { Ok(()) } else { Err(Refused::No(format!("this is node {me}, not {to}").into())) }
     }
 
     fn meet(&self, meeting: DiscoveryMessage) -> BoxFuture<'_, Result<DiscoveryMessage, Refused>> {
@@ -290,6 +287,10 @@ impl PeerHandler for Handler {
             let same_name = meeting.cluster_name == self.identity.cluster_name;
             let theirs = meeting.cluster.filter(|theirs| same_name && cluster != Some(*theirs));
             let replaced = theirs.and_then(|theirs| self.notice(meeting.sender.node, theirs));
+            let mine = bootstrap::meeting(&self.identity, self.incarnation, cluster);
+            if same_name {
+                versions::check_meeting(&mine, &meeting).map_err(Refused::No)?;
+            }
             if same_name && cluster.is_some() {
                 ensure_only_process(&self.live.borrow(), meeting.sender.node, meeting.sender.session)?;
             }
@@ -317,7 +318,6 @@ impl PeerHandler for Handler {
                     |(id, logged): (&NodeId, &String)| (*id, now_at(id).unwrap_or_else(|| logged.clone()));
                 (live.leader, live.voters.iter().map(place).collect())
             };
-            let mine = bootstrap::meeting(&self.identity, self.incarnation, cluster);
             let members = self.acquaintances();
             let second_addresses = self.second_addresses();
             Ok(DiscoveryMessage {
@@ -440,11 +440,10 @@ impl PeerHandler for Handler {
         cluster: ClusterId,
         epoch: LeaseEpoch,
         at: LogId,
-        config: Option<LogId>,
+        config: LogId,
     ) -> Result<(NodeId, Option<Duration>), Refused> {
         self.check_cluster(cluster)?;
         let acknowledgements = self.replica.acknowledgements();
-        let config = config.unwrap_or_else(|| acknowledgements.voter_config());
         Ok((self.identity.node, acknowledgements.promise(clock::raw(), epoch, at, config)))
     }
 

@@ -14,7 +14,7 @@ use holdfast_guard::{
     sys::ProcessId,
 };
 use std::{
-    fmt,
+    fmt, fs, io,
     path::{Path, PathBuf},
 };
 
@@ -93,8 +93,10 @@ fn wrapper_in(command: &[String]) -> Option<&'static str> {
     WRAPPERS.into_iter().find(|kind| kind == subcommand && program::is_holdfast(Path::new(file)))
 }
 
+/// A killed process has no program any more, but may need a while to exit, as the first one of a PID namespace does.
 fn may_run(process: &ProcessId) -> bool {
-    process.is_alive().unwrap_or(true)
+    let program = fs::read_link(format!("/proc/{}/exe", process.pid));
+    process.is_alive().unwrap_or(true) && !program.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
 }
 
 fn major_and_minor(version: &str) -> Option<(u32, u32)> {

@@ -8,6 +8,7 @@ use crate::{
         disaster_recovery::{left_behind, plan},
         duplicate_identity, profile,
         transport::RaftTransport,
+        versions,
     },
     error::AgentError,
     input::Input,
@@ -170,13 +171,18 @@ impl Startup {
         let (incarnation, within) = (Incarnation(dir.identity.incarnation), self.timing.answer_within);
         let asked =
             duplicate_identity::ensure_unique(identity, incarnation, cluster, &others, &self.peers, within);
-        let (new, notice) = match asked.await {
-            Ok(None) => return Ok(false),
-            Ok(Some(replaced)) => replaced,
+        let mut answers = match asked.await {
+            Ok(answers) => answers,
             Err(why) => {
                 let Some(original) = copy_check.refused().await else { return Err(AgentError::Ended(why)) };
                 return Err(self.give_way(&original, processes).await);
             }
+        };
+        answers.retain(|answer| answer.cluster == Some(cluster) || answer.replaced.is_some());
+        versions::check_members(&answers).map_err(|refusal| AgentError::Ended(refusal.into()))?;
+        let Some((new, notice)) = answers.into_iter().find_map(|answer| answer.cluster.zip(answer.replaced))
+        else {
+            return Ok(false);
         };
         let KeptProcesses { keeper, guard_events, .. } = processes;
         left_behind::follow(&identity.name, &dir.path, new, &notice, &self.supervisor, keeper, guard_events)

@@ -12,7 +12,7 @@ use super::shutdown_turn::ShutdownTurn;
 use crate::input::Input;
 use cluster_core::{
     ids::{NodeId, RequestId, SessionId},
-    ledger::{Body, Feature, Ledger, NodeState, Scheduling},
+    ledger::{Body, Ledger, NodeState, Scheduling},
     shutdown_turn::Turn,
 };
 use holdfast_common::{StorageError, files};
@@ -66,9 +66,7 @@ impl HostStop {
         let began = Instant::now();
         // What ends from now on can't start here again. So it moves without a snapshot before its stop, and waits for
         // this host if the last one fails. A stopped cluster has nothing to move, and may have no leader any more.
-        if self
-            .replica
-            .read(|ledger| ledger.may_use(Feature::AnnouncedShutdown) && !ledger.is_cluster_stopped())
+        if self.replica.read(|ledger| !ledger.is_cluster_stopped())
             && !matches!(timeout(DRAIN_WRITTEN_WITHIN, self.announce()).await, Ok(Ok(())))
         {
             tracing::warn!("the cluster doesn't know that this host stops");

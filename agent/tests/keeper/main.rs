@@ -16,13 +16,10 @@ use cluster_core::{
     timing::LAN,
 };
 use holdfast_common::clock;
-use holdfast_guard::{
-    keeper::{
-        datagram::{self, Kind, Message},
-        protocol::{AgentInfo, Issued, ToAgent, ToKeeper},
-        secret::KeeperSecret,
-    },
-    page::{self, PageReader},
+use holdfast_guard::keeper::{
+    datagram::{self, Kind, Message},
+    protocol::{AgentInfo, Issued, ToAgent, ToKeeper},
+    secret::KeeperSecret,
 };
 use holdfast_keeper_client::handle::{Keeper, KeeperError, KeeperEvent, Setup};
 use node::*;

@@ -3,20 +3,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that can't go on fails")]
 
-mod level_3;
-mod level_3_database;
-mod level_4;
-mod level_4_care;
-mod level_4_project;
-mod level_4_site;
-mod level_5;
-mod level_5_health;
-mod level_5_rehearsals;
+mod logs;
 
-use cluster_core::{
-    ids::LogId,
-    ledger::{Ledger, Reply},
-};
 use holdfast_common::ports::free_ports;
 use holdfast_ledger_file::codec;
 use serde_json::Value;
@@ -32,92 +20,6 @@ const STARTS_WITHIN: Duration = Duration::from_secs(60);
 
 fn released_file(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(name)
-}
-
-/// FNV-1a.
-fn hash(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
-        (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
-    })
-}
-
-fn take<'a>(rest: &mut &'a [u8], count: usize) -> &'a [u8] {
-    let (taken, left) = rest.split_at(count);
-    *rest = left;
-    taken
-}
-
-/// Replays a file of scripts. Returns how many entries it has.
-fn replay(name: &str) -> usize {
-    let file = fs::read(released_file(name)).unwrap();
-    let (mut rest, mut ledger, mut entries) = (file.as_slice(), Ledger::new(), 0);
-    while !rest.is_empty() {
-        let length = u32::from_le_bytes(take(&mut rest, 4).try_into().unwrap());
-        if length == 0 {
-            ledger = Ledger::new();
-            continue;
-        }
-        let command = codec::decode_command(take(&mut rest, length as usize)).unwrap();
-        let expected = u64::from_le_bytes(take(&mut rest, 8).try_into().unwrap());
-        let at = LogId { term: 1, index: ledger.applied.index + 1 };
-        let reply = ledger.apply(at, &command).unwrap();
-        let found = hash(&codec::encode_ledger(&ledger));
-        assert_eq!(
-            found, expected,
-            "the ledger differs after entry {} of {name}: {:?} -> {reply:?}",
-            at.index, command.body
-        );
-        entries += 1;
-    }
-    entries
-}
-
-#[test]
-fn the_released_log_gives_the_same_ledger_after_each_entry() {
-    let entries = replay("log.bin");
-    assert!(entries > 1_000, "{entries} entries are left in the file");
-}
-
-#[test]
-fn a_log_of_level_3_gives_the_same_ledger_after_each_entry() {
-    assert_eq!(replay("log-3.bin"), level_3::commands().len());
-}
-
-#[test]
-fn a_log_of_level_4_gives_the_same_ledger_after_each_entry() {
-    assert_eq!(replay("log-4.bin"), level_4::commands().len());
-}
-
-#[test]
-fn a_log_of_level_5_gives_the_same_ledger_after_each_entry() {
-    let written = encode_log(level_5::commands());
-    if std::env::var_os("UPDATE_LEVEL_5").is_some() {
-        fs::write(released_file("log-5.bin"), &written).unwrap();
-    }
-    assert_eq!(replay("log-5.bin"), level_5::commands().len());
-    assert!(written == fs::read(released_file("log-5.bin")).unwrap(), "the encoding has changed");
-}
-
-/// The content of a file for `replay`.
-fn encode_log(commands: Vec<cluster_core::ledger::Command>) -> Vec<u8> {
-    let (mut file, mut ledger) = (vec![0; 4], Ledger::new());
-    for (index, command) in (1..).zip(commands) {
-        let reply = ledger.apply(LogId { term: 1, index }, &command).unwrap();
-        assert!(!matches!(reply, Reply::Rejected(_)), "entry {index}: {reply:?}");
-        let bytes = codec::encode_command(&command);
-        file.extend(u32::try_from(bytes.len()).unwrap().to_le_bytes());
-        file.extend(bytes);
-        file.extend(hash(&codec::encode_ledger(&ledger)).to_le_bytes());
-    }
-    file
-}
-
-/// Agents of 0.3.0 read these entries during an upgrade.
-#[test]
-fn entries_of_level_4_are_written_as_they_were_released() {
-    let released = fs::read(released_file("log-4.bin")).unwrap();
-    assert_eq!(hash(&released), 0x08f1_ce46_28b9_3786, "a released file never changes");
-    assert!(encode_log(level_4::commands()) == released, "new fields and rules need a higher level");
 }
 
 #[test]
@@ -138,16 +40,19 @@ fn a_saved_ledger_of_format_2_is_read_whole() {
 }
 
 #[test]
-fn a_saved_ledger_of_format_4_is_read_whole() {
-    let file = fs::read(released_file("ledger-4.saved")).unwrap();
-    let saved = holdfast_ledger_file::decode(&file).unwrap();
-    let ledger = saved.ledger;
-    assert_eq!((saved.version.as_str(), ledger.format, ledger.level), ("0.3.0", 4, 4));
-    let workloads: Vec<&String> = ledger.workloads.keys().collect();
-    assert_eq!(workloads, ["db", "store", "store.data", "web"]);
-    let encoded = codec::encode_ledger(&ledger);
-    let (_format, fields) = encoded.split_first().unwrap();
-    assert!(file.ends_with(fields), "a field was dropped or changed");
+fn saved_ledgers_of_formats_4_and_5_are_read_whole() {
+    let cases: [(u16, &str, &[&str]); 2] =
+        [(4, "0.3.0", &["db", "store", "store.data", "web"]), (5, "0.4.0", &["app", "app.data"])];
+    for (level, version, workloads) in cases {
+        let file = fs::read(released_file(&format!("ledger-{level}.saved"))).unwrap();
+        let saved = holdfast_ledger_file::decode(&file).unwrap();
+        let ledger = saved.ledger;
+        assert_eq!((saved.version.as_str(), ledger.format, ledger.level), (version, level, level));
+        assert_eq!(Vec::from_iter(ledger.workloads.keys()), workloads);
+        let encoded = codec::encode_ledger(&ledger);
+        let (_format, fields) = encoded.split_first().unwrap();
+        assert!(file.ends_with(fields), "a field of format {level} was dropped or changed");
+    }
 }
 
 struct Agent {
@@ -267,11 +172,11 @@ fn an_agent_starts_on_the_released_data_directory() {
     assert!(raft["last_log_index"].as_u64() > Some(45), "{raft}");
 }
 
-/// Its directory `certificate` has only the certificate of a database. A cluster on loopback needs no `insecure`.
+/// Both have no TLS. A cluster on loopback needs no `insecure`.
 #[test]
-fn an_agent_without_tls_starts_on_the_data_directory_of_level_4() {
-    for settings in ["insecure = true", ""] {
-        let agent = Agent::start("data-4", settings);
+fn an_agent_starts_on_the_data_directories_of_levels_4_and_5_and_raises_the_level() {
+    for (fixture, settings) in [("data-4", "insecure = true"), ("data-4", ""), ("data-5", "")] {
+        let agent = Agent::start(fixture, settings);
         let status = agent.until(&["status"], |status| status["consistent"] == true);
         assert_eq!(fields(&status, "workloads", "name", "stopped"), ["db=true", "web=true"]);
         // "an example value", in Base64.
@@ -279,5 +184,10 @@ fn an_agent_without_tls_starts_on_the_data_directory_of_level_4() {
         // It needs the secret.
         agent.ask(&["workload", "start", "web"]).unwrap();
         agent.until(&["workload", "show", "web"], |web| web["healthy"] == 1);
+
+        let file = agent.directory.path().join("saved");
+        agent.ask(&["raft", "snapshot", "save", file.to_str().unwrap()]).unwrap();
+        let saved = holdfast_ledger_file::decode(&fs::read(file).unwrap()).unwrap();
+        assert_eq!(saved.ledger.level, cluster_core::ledger::FEATURE_LEVEL);
     }
 }

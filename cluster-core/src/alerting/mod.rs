@@ -195,7 +195,7 @@ impl Alerting {
             if !self.proposed.contains_key(&key) {
                 self.proposed.insert(key.clone(), now);
                 text::services::add_to_summary(view.ledger, &mut body);
-                effects.push(Effect::Propose(view.ledger.with_storable_texts(body), wall));
+                effects.push(Effect::Propose(body, wall));
             }
             wanted.insert(key);
         }

@@ -29,7 +29,7 @@ use super::{common_alerts, dead_nodes, delivery::channels::Channels, text};
 use crate::{
     diagnosis::VERDICT_WITHIN,
     ids::{FailureId, NodeId},
-    ledger::{Alert, Body, Failure, Feature, Severity},
+    ledger::{Alert, Body, Failure, Severity},
     recovery::{
         RecoveryView,
         circuit_breaker::{self, CircuitBreaker},
@@ -282,9 +282,7 @@ impl Evaluation<'_> {
     /// Whether the alert `key` needn't wait for the cause of its failure any longer.
     fn has_cause(&mut self, key: &str, failure: &Failure) -> bool {
         let age = Some(self.age_ms(failure.declared_at));
-        failure.diagnosis.is_some()
-            || !self.view.ledger.has(Feature::Diagnoses)
-            || self.holds_for(&format!("{key}/cause"), CAUSE_TEXT_WAIT, age)
+        failure.diagnosis.is_some() || self.holds_for(&format!("{key}/cause"), CAUSE_TEXT_WAIT, age)
     }
 
     /// The time since `since` by the ledger's clock. That clock only advances when something is written, so this is a

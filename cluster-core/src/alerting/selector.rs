@@ -138,12 +138,6 @@ fn literal(expression: &IdedExpr) -> Option<String> {
     (!text.contains(SEPARATOR)).then_some(text)
 }
 
-/// Whether a condition selects labels. That needs feature level 3.
-#[must_use]
-pub fn has_labels(condition: &str) -> bool {
-    to_cel(condition).is_some()
-}
-
 /// The condition with each `label='value'` in `metric(…)` as `'label'=='value'`. `None` if it has none. The label is
 /// quoted because names such as `namespace` are reserved in CEL.
 pub(super) fn to_cel(condition: &str) -> Option<String> {
@@ -246,7 +240,7 @@ mod tests {
             "['a'].exists(x, x == name) // metric('a', b='c')",
             "metric('a, b=1') > 1 && 'é\\",
         ] {
-            assert!(!has_labels(condition), "{condition}");
+            assert_eq!(to_cel(condition), None, "{condition}");
         }
     }
 

@@ -6,7 +6,7 @@
 use super::{Database, succession::Held};
 use crate::{
     ids::{CopyId, InstanceId, NodeId},
-    ledger::{Confirming, Feature, Primary},
+    ledger::{Confirming, Primary},
 };
 use serde::{Deserialize, Serialize};
 
@@ -16,10 +16,10 @@ use serde::{Deserialize, Serialize};
 /// node's confirmations for those of an earlier copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Admission {
-    /// The ledger records no copies yet.
-    #[default]
+    /// No ledger orders this. The simulator uses it to show that admissions are needed.
     AnyCopy,
     Only(CopyId),
+    #[default]
     NotYet,
 }
 
@@ -35,7 +35,7 @@ impl Admission {
 }
 
 impl Held<'_> {
-    /// Servers of release 0.2 report no copy. While none is recorded, the node stands for its copy.
+    /// A ledger from before level 4 has recorded no copy. While none is recorded, the node stands for its copy.
     pub(super) fn is_copy(&self, recorded: Option<CopyId>) -> bool {
         recorded.is_none() || recorded == self.copy
     }
@@ -61,9 +61,6 @@ impl Database<'_> {
     }
 
     pub(super) fn admission(&self, node: NodeId, instance: InstanceId) -> Admission {
-        if !self.ledger.has(Feature::DatabaseCopies) {
-            return Admission::AnyCopy;
-        }
         let is_known_run = self.server(node).is_some_and(|server| server.placement.instance == instance);
         let would_confirm_for_another =
             self.roles.confirming.node() == Some(node) && self.confirming_copy_is_replaced();

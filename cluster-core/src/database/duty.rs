@@ -124,7 +124,6 @@ pub struct Source {
     pub forks: Vec<Fork>,
     /// An operator's order to make a new copy. Zero: none.
     pub rebuild: u64,
-    #[serde(default)]
     pub admission: Admission,
     #[serde(default)]
     pub tls: ServerTls,

@@ -134,7 +134,6 @@ impl Database<'_> {
         let (primary, _) = self.leading()?;
         let Confirming::Standby(node) = self.roles.confirming else { return None };
         let report = self.server(node)?.report()?;
-        // A server that reports no copy is of release 0.2, which doesn't test its disk.
         let has_every_commit = report.copy.is_some() && report.copy == self.roles.confirming_copy;
         let runs = matches!(report.state, ServerState::Follows { .. }) && self.ledger.is_back(node);
         (self.is_stalled(primary.node) && has_every_commit && runs && !report.is_stalled).then_some(node)

@@ -65,7 +65,7 @@ impl<'l> Database<'l> {
             && self.nodes().all(|node| node == primary.node || self.is_current(node))
     }
 
-    /// False for a server that an earlier release has started.
+    /// False for the reports of release 0.2 in stored logs.
     #[must_use]
     pub fn knows_level_4(&self, node: NodeId) -> bool {
         self.server(node).and_then(|server| server.report()).is_some_and(|report| report.software.is_some())

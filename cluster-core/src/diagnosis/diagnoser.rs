@@ -118,7 +118,7 @@ impl Diagnoser {
             case.verdicts += 1;
             case.returned = failure.ran_on.is_some();
             let body = Body::FailureDiagnosed { failure: id, diagnosis: Box::new(verdict) };
-            effects.push(Effect::Propose(ledger.with_storable_texts(body)));
+            effects.push(Effect::Propose(body));
         }
         let kept: BTreeSet<FailureId> =
             ledger.failures.keys().rev().take(FAILURES_LOOKED_AT).copied().collect();

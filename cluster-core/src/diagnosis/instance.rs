@@ -12,7 +12,6 @@ use crate::{
     text::{
         Text,
         catalogue::{advice, causes, checks, evidence, general, records},
-        legacy,
     },
     time::WallTime,
 };
@@ -147,7 +146,7 @@ impl Case<'_> {
             let why = failure.evidence.first().cloned().unwrap_or_else(|| evidence::CHECK_FAILS.text());
             // A server that answers with an error isn't hung, but it doesn't serve either. Where nothing listens, the
             // check may have the wrong address.
-            let has_answered = why.has(checks::HTTP_STATUS) || legacy::has_http_status(&why);
+            let has_answered = why.has(checks::HTTP_STATUS);
             let confidence = if has_answered || is_refused(&why) { 60 } else { 85 };
             return found.add(Cause::WorkloadHung, confidence, since, causes::NOT_SERVING.with(&[&why]));
         }

@@ -3,7 +3,7 @@
 //! To the other hosts, such a pause looks like a short network partition. The longer timings help against both.
 
 use crate::{
-    ledger::{Cause, Diagnosis, Failure, Feature, Ledger, Method},
+    ledger::{Cause, Diagnosis, Failure, Ledger, Method},
     text::catalogue::profiles,
     timing::WAN,
 };
@@ -12,7 +12,7 @@ use crate::{
 const BACK_WITHIN_MS: u64 = 10_000;
 
 pub fn add_advice(diagnosis: &mut Diagnosis, ledger: &Ledger, failure: &Failure) {
-    let may_change = ledger.has(Feature::ProfileChanges) && ledger.wanted_profile() != Some(WAN.name);
+    let may_change = ledger.wanted_profile() != Some(WAN.name);
     let host_kept_running = failure.ran_on.unwrap_or(failure.method == Method::Lease);
     let was_short =
         failure.recovered_at.is_some_and(|at| at.since_ms(failure.last_seen_at) <= BACK_WITHIN_MS);

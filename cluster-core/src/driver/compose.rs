@@ -43,21 +43,6 @@ impl Interface for Box<ComposeSpec> {
         check_project(spec, self)
     }
 
-    fn level(&self) -> u16 {
-        let has_lists = !(self.directories.is_empty()
-            && self.networks.is_empty()
-            && self.volumes.is_empty()
-            && self.lenders.is_empty()
-            && self.subnets.is_empty()
-            && self.network_settings.is_empty()
-            && self.bound_ports.is_empty());
-        if self.as_compose || has_lists || self.images.values().any(|image| image.origin.is_some()) {
-            5
-        } else {
-            4
-        }
-    }
-
     fn needs(&self, _spec: &WorkloadSpec) -> Vec<String> {
         vec!["docker".to_owned()]
     }

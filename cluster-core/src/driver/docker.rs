@@ -66,16 +66,6 @@ impl Interface for DockerSpec {
         ensure(self.options.are_valid(), || rejections::INVALID_CONTAINER_OPTIONS.with(&[name]))
     }
 
-    fn level(&self) -> u16 {
-        if !is_default(&self.options) {
-            4
-        } else if self.ignore_healthcheck {
-            3
-        } else {
-            2
-        }
-    }
-
     fn needs(&self, _spec: &WorkloadSpec) -> Vec<String> {
         vec!["docker".to_owned()]
     }

@@ -30,10 +30,6 @@ impl Interface for Process {
         Ok(())
     }
 
-    fn level(&self) -> u16 {
-        1
-    }
-
     fn needs(&self, spec: &WorkloadSpec) -> Vec<String> {
         let Resources { cpu_millis, memory_bytes, tasks, open_files: _ } = spec.resources;
         // The servers of a database take a lease when they become its primary.

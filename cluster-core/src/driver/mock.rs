@@ -2,7 +2,7 @@
 
 use super::{Capabilities, Driver, Interface};
 use crate::{
-    ledger::{FEATURE_LEVEL, Rejection, WorkloadSpec, ensure},
+    ledger::{Rejection, WorkloadSpec, ensure},
     text::Text,
 };
 use serde::{Deserialize, Serialize};
@@ -28,10 +28,6 @@ impl Interface for MockSpec {
 
     fn validate(&self, _spec: &WorkloadSpec) -> Result<(), Rejection> {
         ensure(!self.machine.is_empty(), || "the machine has no name".to_owned())
-    }
-
-    fn level(&self) -> u16 {
-        FEATURE_LEVEL
     }
 
     fn needs(&self, _spec: &WorkloadSpec) -> Vec<String> {

@@ -78,9 +78,6 @@ pub trait Interface {
     /// The ledger rejects the workload.
     fn validate(&self, spec: &WorkloadSpec) -> Result<(), Rejection>;
 
-    /// The lowest feature level that knows these settings.
-    fn level(&self) -> u16;
-
     /// What a node must have, as `NodeProfile::lacks` names it.
     fn needs(&self, spec: &WorkloadSpec) -> Vec<String>;
 

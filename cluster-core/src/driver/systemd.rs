@@ -59,10 +59,6 @@ impl Interface for UnitSpec {
         })
     }
 
-    fn level(&self) -> u16 {
-        if is_timer(&self.unit) { 5 } else { 2 }
-    }
-
     fn needs(&self, _spec: &WorkloadSpec) -> Vec<String> {
         vec!["systemd".to_owned(), format!("systemd:{}", self.unit)]
     }

@@ -8,7 +8,7 @@ use crate::{
     address::{Role, Standing},
     database::Database,
     ids::{Generation, InstanceId, LeaseEpoch, NodeId},
-    ledger::{AddressSpec, AddressStatus, Feature, Handover, Hardware, Ledger, Report, Workload},
+    ledger::{AddressSpec, AddressStatus, Handover, Hardware, Ledger, Report, Workload},
     time::Instant,
 };
 use core::{net::IpAddr, time::Duration};
@@ -176,10 +176,7 @@ impl Host {
         }
         let now = turn.now.raw;
         for (key, wanted) in &self.wanted {
-            let mut statuses = self.around.addresses_of(&key.0).to_vec();
-            if !self.has(Feature::VerifiedAddresses) {
-                statuses = statuses.iter().map(AddressStatus::for_level_3).collect();
-            }
+            let statuses = self.around.addresses_of(&key.0).to_vec();
             if wanted.current.reported_addresses.as_ref().is_none_or(|reported| *reported == statuses) {
                 continue;
             }

@@ -36,8 +36,8 @@ pub enum Effect {
         instance: InstanceId,
         order: u64,
         spec: Box<WorkloadSpec>,
-        /// The version up to which the instance had the secrets at its start. `None`: a reload can't become a restart.
-        started_with: Option<u64>,
+        /// The version up to which the instance had the secrets at its start.
+        started_with: u64,
     },
     /// Tell the guard the time-out for a stop, and perhaps the signal.
     SetStop {

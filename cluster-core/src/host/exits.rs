@@ -11,7 +11,7 @@ use crate::{
     diagnosis::advise,
     ids::InstanceId,
     instance::{Advice, Cause, Event as SlotEvent, Exit, Outcome},
-    ledger::{Feature, LastWords, Ledger, StopSignal, WorkloadSpec},
+    ledger::{LastWords, Ledger, StopSignal, WorkloadSpec},
     text::catalogue::starts,
     time::WallTime,
 };
@@ -84,7 +84,7 @@ impl Host {
 
     /// What this exit asks for, whatever its cause is.
     fn advice_by_kind(&self, turn: &Turn<'_>, id: InstanceId, key: &Key, exited: &Exited) -> Option<Advice> {
-        let spec = self.spec_with(Feature::JobAttempts, key)?;
+        let spec = &self.wanted_or_stored(key)?.spec;
         if !spec.is_service() {
             return Some(Advice::Final);
         }
@@ -144,13 +144,7 @@ impl Host {
             outcome,
             Outcome::Ran { exit: Exit::Signal(SIGKILL) | Exit::Code(KILLED), cause: Cause::Stopped }
         );
-        is_killed && self.spec_with(Feature::KillReports, key).is_some_and(has_time)
-    }
-
-    /// The slot's specification, if the feature is in force.
-    fn spec_with(&self, feature: Feature, key: &Key) -> Option<&WorkloadSpec> {
-        let rules = self.earlier.as_ref().map_or(self.rules, |stored| stored.rules);
-        self.wanted_or_stored(key).filter(|_| feature.is_in(rules.level)).map(|wanted| &wanted.spec)
+        is_killed && self.wanted_or_stored(key).is_some_and(|wanted| has_time(&wanted.spec))
     }
 }
 

@@ -4,7 +4,7 @@ use super::{CheckResult, ClientNews, Effect, Host, Notice, Turn, instance::Insta
 use crate::{
     ids::InstanceId,
     instance::Event as SlotEvent,
-    ledger::{Feature, READY_CHECK, Report, Workload, WorkloadSpec},
+    ledger::{READY_CHECK, Report, Workload, WorkloadSpec},
     text::catalogue::records,
 };
 use std::collections::BTreeSet;
@@ -98,7 +98,6 @@ impl Host {
 
     /// Notes the instances that have passed all checks. The ledger says the same, but not without a leader.
     pub(super) fn update_health(&mut self) {
-        let knows_readiness = self.has(Feature::Readiness);
         let is_starting = |instance: &&mut Instance| {
             instance.running().is_some() && instance.health.verdict == Verdict::Starting
         };
@@ -107,9 +106,7 @@ impl Host {
             else {
                 continue;
             };
-            let is_ready = !knows_readiness
-                || spec.driver.awaited(spec).is_none()
-                || health.passed.contains(READY_CHECK);
+            let is_ready = spec.driver.awaited(spec).is_none() || health.passed.contains(READY_CHECK);
             if is_ready && health.has_passed_checks_of(spec) {
                 health.note_healthy();
             }

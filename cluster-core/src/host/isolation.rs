@@ -4,7 +4,6 @@ use super::{Effect, Host, Key, Notice, Rules, Turn, Wanted};
 use crate::{
     ids::{InstanceId, LeaseEpoch},
     instance::Event as SlotEvent,
-    ledger::Feature,
     time::Instant,
 };
 use core::time::Duration;
@@ -83,7 +82,7 @@ impl Host {
             let fits = match self.live_placement(&key) {
                 Some(live) => live.generation == placement.generation && live.version == placement.version,
                 // A job that doesn't run may have ended.
-                None => wanted.spec.is_service() || !self.has(Feature::JobAttempts),
+                None => wanted.spec.is_service(),
             };
             if fits {
                 turn.note(Some(&key), InstanceId(0), Notice::RunsAsStored);

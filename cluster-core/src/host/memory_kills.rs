@@ -5,7 +5,7 @@ use super::{Host, Key, Notice, Turn};
 use crate::{
     ids::InstanceId,
     instance::{self, Exit, Outcome},
-    ledger::{Cause, CheckSpec, Clue, Feature, Report, WorkloadSpec},
+    ledger::{Cause, CheckSpec, Clue, Report, WorkloadSpec},
     text::catalogue::signs,
     time::Instant,
 };
@@ -72,9 +72,7 @@ impl Host {
             .filter_map(|(id, instance)| Some((*id, instance.kills.take_report(turn.now.raw)?)));
         for (id, count) in due.collect::<Vec<_>>() {
             turn.note(self.key_of(id), id, Notice::MemoryKills(count));
-            if self.has(Feature::KillReports) {
-                self.report_of(turn, id, Report::MemoryKills { count });
-            }
+            self.report_of(turn, id, Report::MemoryKills { count });
         }
     }
 }

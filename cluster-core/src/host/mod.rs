@@ -47,7 +47,7 @@ pub use wanted::{Current, Wanted};
 
 use crate::{
     ids::{InstanceId, LeaseEpoch, NodeId},
-    ledger::{AddressStatus, Feature},
+    ledger::AddressStatus,
     membership::rng::Rng,
     time::{Instant, WallTime},
 };
@@ -77,7 +77,7 @@ pub struct Setup {
 /// The settings of the cluster.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Rules {
-    /// The feature level in force.
+    /// The feature level in force. It is stored for an agent of 0.4, to which the host may go back.
     pub level: u16,
     /// The length of the short lease.
     pub lease_ms: u64,
@@ -214,11 +214,6 @@ impl Host {
         self.report_addresses(turn);
         self.report_memory_kills(turn);
         self.wake_slots(turn);
-    }
-
-    #[must_use]
-    pub const fn has(&self, feature: Feature) -> bool {
-        feature.is_in(self.rules.level)
     }
 
     /// Slots and records agree on which instances exist, so no slot has two.

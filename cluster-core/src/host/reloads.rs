@@ -3,7 +3,7 @@
 use super::{Effect, Host, Key, Reloaded, Turn, Wanted, slots::SlotRecord, wanted::newest_secret};
 use crate::{
     ids::InstanceId,
-    ledger::{self, Feature, Ledger, Report, Workload, WorkloadSpec},
+    ledger::{self, Ledger, Report, Workload, WorkloadSpec},
     text::{Text, catalogue::files},
     time::Instant,
 };
@@ -18,14 +18,14 @@ pub(super) struct ReloadOrder {
     id: u64,
     spec: WorkloadSpec,
     secrets_through: u64,
-    started_with: Option<u64>,
+    started_with: u64,
 }
 
 impl ReloadOrder {
     pub fn of(ledger: &Ledger, workload: &Workload, placement: &ledger::Placement) -> Option<Box<Self>> {
         let Some(ledger::Reload::Ordered { order, version }) = placement.reload else { return None };
         let spec = workload.spec_at(version).clone();
-        let started_with = ledger.has(Feature::RestartForFiles).then_some(placement.secrets.in_variables);
+        let started_with = placement.secrets.in_variables;
         Some(Box::new(Self { id: order, started_with, secrets_through: newest_secret(ledger, &spec), spec }))
     }
 }
@@ -85,10 +85,8 @@ impl Host {
         let has_secrets = self.around.newest_secret(order.spec.secret_names()) >= order.secrets_through;
         let target = &self.instances[&instance];
         // A Compose project may need the new files to get ready.
-        let recreates_containers = self.has(Feature::LastGoodSecrets)
-            && order.spec.compose().is_some()
-            && target.running().is_some()
-            && target.paused_since().is_none();
+        let recreates_containers =
+            order.spec.compose().is_some() && target.running().is_some() && target.paused_since().is_none();
         let can_reload = target.serves() || recreates_containers;
         if !can_reload || !has_secrets {
             return None;

@@ -8,7 +8,7 @@ use super::{
 use crate::{
     ids::{Generation, InstanceId},
     instance::{Cause, Exit, Outcome, Report as SlotReport},
-    ledger::{self, Body, Feature, LastWords, READY_CHECK, Report},
+    ledger::{self, Body, LastWords, READY_CHECK, Report},
     text::{Text, catalogue::starts},
 };
 
@@ -77,7 +77,7 @@ impl Host {
 
     /// This must come before the report that the instance runs, or it would count as healthy in between.
     fn report_not_ready(&self, turn: &mut Turn<'_>, key: &Key, generation: Generation, instance: InstanceId) {
-        let wanted = self.wanted_of(instance).filter(|_| self.has(Feature::Readiness));
+        let wanted = self.wanted_of(instance);
         if let Some(output) = wanted.and_then(|wanted| wanted.spec.driver.awaited(&wanted.spec)) {
             let check = READY_CHECK.to_owned();
             let report =

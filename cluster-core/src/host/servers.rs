@@ -127,7 +127,6 @@ impl Host {
         let known = database.server(self.node).and_then(|server| server.placement.server.as_deref());
         let has_leader = self.leaderless_since.is_none();
         let Some((report, sent_at)) = &mut self.instance_mut(id).server.report else { return };
-        report.needs_restart |= database.spec.needs_level_4() && is_of_earlier_release(report);
         if has_leader
             && turn.now.raw.since(*sent_at) >= REPORT_AGAIN
             && known != Some(&report.as_stored_in(database.ledger))
@@ -172,12 +171,6 @@ impl Host {
             self.report_of(turn, id, Report::Server(report));
         }
     }
-}
-
-/// Such a server ignores the keys that feature level 4 has added.
-const fn is_of_earlier_release(report: &ServerReport) -> bool {
-    report.software.is_none()
-        && matches!(report.state, ServerState::Leads { .. } | ServerState::Follows { .. })
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use crate::{
     ids::InstanceId,
     instance::{Event as SlotEvent, Outcome},
     lease::LONG_LEASE_MS,
-    ledger::{Feature, Report},
+    ledger::Report,
     text::{Text, catalogue::starts},
 };
 use std::collections::BTreeMap;
@@ -58,7 +58,7 @@ impl Host {
 
     /// The ports that the ledger has assigned for port 0, if it can replace them.
     fn assigned_ports(&self, id: InstanceId) -> BTreeMap<String, u16> {
-        let Some(wanted) = self.wanted_of(id).filter(|_| self.has(Feature::ReassignedPorts)) else {
+        let Some(wanted) = self.wanted_of(id) else {
             return BTreeMap::new();
         };
         let assigned = wanted.ports.iter().filter(|(name, _)| wanted.spec.ports.get(*name) == Some(&0));
@@ -93,8 +93,7 @@ impl Host {
             self.key_of(id).zip(self.wanted_of(id)).ok_or(starts::SPECIFICATION_UNKNOWN.text())?;
         let placement = self.live_placement(key).expect("an instance holds its slot");
         assert!(!self.is_stopping && !self.has_unidentified(), "nothing may start on this host");
-        // A recovery at an earlier level doesn't revoke the leases of the nodes that are left.
-        let may_pause = placement.epoch.is_short() && self.has(Feature::Pausing);
+        let may_pause = placement.epoch.is_short();
         let launch = Launch {
             instance: id,
             key: key.clone(),

@@ -5,12 +5,7 @@ use super::{
     desired::instances_here,
     instance::{Origin, State},
 };
-use crate::{
-    ids::InstanceId,
-    instance::Event as SlotEvent,
-    ledger::{Feature, Ledger},
-    text::catalogue::starts,
-};
+use crate::{ids::InstanceId, instance::Event as SlotEvent, ledger::Ledger, text::catalogue::starts};
 use core::time::Duration;
 
 /// How long a stop waits for those of the workloads that start after it.
@@ -121,8 +116,7 @@ impl Host {
         let Some(data) = wanted.spec.storage.snapshots() else { return LastSnapshot::AsAtStart };
         let keeps_path = match &self.instances[&id].origin {
             Origin::Started { data_path: Some(path) } => *path == data.path,
-            // At earlier feature levels the path may have changed in place.
-            _ => self.has(Feature::NewestData),
+            _ => true,
         };
         if wanted.stays && keeps_path { LastSnapshot::Skipped } else { LastSnapshot::WithPresentSettings }
     }

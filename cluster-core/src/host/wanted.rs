@@ -4,9 +4,7 @@ use super::{Provision, WantedAddress, reloads::ReloadOrder};
 use crate::{
     ids::{Generation, NodeId},
     instance::{Placement, Policy},
-    ledger::{
-        self, AddressRoute, AddressStatus, Feature, Handover, Ledger, Restoring, Workload, WorkloadSpec,
-    },
+    ledger::{self, AddressRoute, AddressStatus, Handover, Ledger, Restoring, Workload, WorkloadSpec},
     recovery::relations::successors,
     time::WallTime,
 };
@@ -135,7 +133,7 @@ impl Current {
         };
         Self {
             others_serve: workload.slots.iter().any(serves),
-            examined_through: if ledger.has(Feature::HostExaminations) { workload.version } else { 0 },
+            examined_through: workload.version,
             secrets_through: newest_secret(ledger, workload.spec_of(placement)),
             reload: ReloadOrder::of(ledger, workload, placement).filter(|_| !is_to_stop),
             awaits_successors: workload.desired() == 0

@@ -9,7 +9,7 @@ use crate::{
     diagnosis::{self, Diagnoser, Recording},
     ids::{LeaseEpoch, LogId, NodeId},
     lease::{Account, LostLeases, Observed, VoterConfig},
-    ledger::{Body, Death, DeathEvidence, Feature, Ledger, Node, NodeState},
+    ledger::{Body, Death, DeathEvidence, FEATURE_LEVEL, Ledger, Node, NodeState},
     profile_change,
     recovery::{self, Heard, Recovery},
     text::{ToText, catalogue::evidence},
@@ -66,6 +66,8 @@ pub struct Leader {
     wall: (WallTime, Instant),
     /// When an entry may be proposed next only to set the ledger's clock back.
     set_back_due: Instant,
+    /// When a higher feature level may be proposed next.
+    raise_due: Instant,
     /// When to search next for nodes to remove from the ledger.
     forget_due: Instant,
     /// When the next evaluation is due if nothing changes.
@@ -99,6 +101,7 @@ impl Leader {
             announced: None,
             wall: (wall, now),
             set_back_due: now,
+            raise_due: now,
             forget_due: now,
             evaluation_due: now,
         }
@@ -173,6 +176,7 @@ impl Leader {
     pub(super) fn evaluate(&mut self, now: Instant, inputs: &Inputs<'_>, effects: &mut Vec<Effect>) {
         self.evaluation_due = now + EVALUATE_EVERY;
         self.announce(now, inputs.view.ledger, effects);
+        self.raise_level(now, inputs.view.ledger, effects);
         self.end_lost_leases(now, inputs, effects);
         self.find_lost_hosts(now, inputs, effects);
         self.set_ledger_clock(now, inputs, effects);
@@ -223,6 +227,16 @@ impl Leader {
         match next {
             Announcement::Founded => effects.push(Effect::Found),
             Announcement::Elected => self.propose(Body::LeaderElected { node: self.me }, effects),
+        }
+    }
+
+    /// Brings a feature level into force as soon as the last node is upgraded. The next other entry may be hours away.
+    fn raise_level(&mut self, now: Instant, ledger: &Ledger, effects: &mut Vec<Effect>) {
+        let body = Body::LevelRaised;
+        let may_rise = ledger.level < FEATURE_LEVEL && ledger.next_level() > ledger.level;
+        if self.is_announced && may_rise && now >= self.raise_due && ledger.check_writable(&body).is_ok() {
+            self.raise_due = now + PROPOSE_AGAIN;
+            self.propose(body, effects);
         }
     }
 
@@ -315,7 +329,7 @@ impl Leader {
         // A clock that is behind may only stand still, as nothing was written.
         let ahead_ms = ledger.clock.since_ms(wall);
         let is_ahead = ahead_ms > SET_BACK_MS && now >= self.set_back_due;
-        if !ledger.has(Feature::ClusterTime) || !(was_moved || is_ahead) {
+        if !was_moved && !is_ahead {
             return;
         }
         if is_ahead {
@@ -411,12 +425,7 @@ impl Leader {
         input: diagnosis::Input,
         effects: &mut Vec<Effect>,
     ) {
-        // A diagnosis is an entry of feature level 2.
-        let Some(diagnoser) =
-            self.diagnoser.as_mut().filter(|_| inputs.view.ledger.may_use(Feature::Diagnoses))
-        else {
-            return;
-        };
+        let Some(diagnoser) = &mut self.diagnoser else { return };
         let mut decided = Vec::new();
         diagnoser.step(now, &inputs.view, input, &mut decided);
         for effect in decided {

@@ -6,7 +6,7 @@
 
 use super::{Inputs, before, leader::PROPOSE_AGAIN};
 use crate::{
-    ledger::{Body, Feature, LEADERLESS_FROM, LeaderlessSpan},
+    ledger::{Body, LEADERLESS_FROM, LeaderlessSpan},
     time::Instant,
 };
 use core::{mem, time::Duration};
@@ -68,8 +68,7 @@ impl LeaderlessTimer {
         };
         // The wait for the other founders is no outage.
         let was_founded = ledger.cluster.as_ref().is_some_and(|cluster| cluster.founded_at < span.from);
-        let is_due =
-            was_founded && ledger.may_use(Feature::LeaderlessSpans) && !ledger.leaderless.contains(&span);
+        let is_due = was_founded && !ledger.leaderless.contains(&span);
         self.unrecorded = is_due.then_some(Unrecorded::Proposed { span, at: now });
         is_due.then_some(Body::MajorityRestored { span })
     }

@@ -329,3 +329,24 @@ fn the_wait_for_the_founders_is_no_time_without_a_leader() {
     scene.lead_after(30_000);
     assert_eq!(scene.leaderless_ms(), [0; 0]);
 }
+
+#[test]
+fn a_level_comes_into_force_once_the_last_node_is_upgraded() {
+    let mut scene = Scene::leading();
+    let raises = |scene: &mut Scene| {
+        scene.run_with_reports(500, &[]);
+        scene.proposed().into_iter().filter(|body| **body == Body::LevelRaised).count()
+    };
+    scene.apply(TERM, Body::LeaderElected { node: NodeId(1) });
+    let set_level_of_n2 = |scene: &mut Scene, level| {
+        scene.ledger.nodes.get_mut(&NodeId(2)).unwrap().profile.feature_level = level;
+    };
+    scene.ledger.level = FEATURE_LEVEL - 1;
+    set_level_of_n2(&mut scene, FEATURE_LEVEL - 1);
+    assert_eq!(raises(&mut scene), 0);
+    set_level_of_n2(&mut scene, FEATURE_LEVEL);
+    assert_eq!(raises(&mut scene), 1);
+    scene.apply(TERM, Body::LevelRaised);
+    scene.run_with_reports(2_000, &[]);
+    assert_eq!((raises(&mut scene), scene.ledger.level), (1, FEATURE_LEVEL));
+}

@@ -49,8 +49,7 @@ pub enum Refusal {
     /// The ledger, as far as it is applied here, didn't issue this epoch to this node and boot, or issued it for a
     /// shorter lease.
     NotCurrent,
-    /// The renewal names another configuration of voters than the newest one in this voter's log, which this is. Voters
-    /// of the first release don't name its groups.
+    /// The renewal names another configuration of voters than the newest one in this voter's log, which this is.
     OtherVoters(VoterConfig),
     /// This voter hasn't read its log to the end, or can't read an entry.
     Recovering,

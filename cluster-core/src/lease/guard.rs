@@ -1,6 +1,6 @@
 //! The guard's rules: whether a deadline in a deadline page applies to an instance, and when to kill the instance.
 //!
-//! Pages outlive agents: a page of an older epoch may lie beside the current one, and pages on disk survive a reboot.
+//! Pages outlive agents: a page of an older epoch may lie beside the current one.
 //! So a guard accepts only a deadline of its own epoch and boot, and never one further ahead than a lease. A damaged
 //! page or a faulty writer can't grant more than the voters could.
 //!

@@ -28,8 +28,7 @@ const MAX_ROUNDS: usize = 64;
 /// Every this many rounds all voters are asked, so that a voter that came back is used again.
 const ALL_EVERY: u64 = 16;
 
-/// Nonces from here on carry a flag in their lowest bit: see [`Renewal::is_lapsed`]. Holders of the first release count
-/// from one and never get here.
+/// Nonces begin here, and carry a flag in their lowest bit: see [`Renewal::is_lapsed`].
 const FLAGGED: u64 = 1 << 62;
 
 /// What the ledger granted this node, and the voters that must acknowledge it.
@@ -55,7 +54,7 @@ pub struct Renewal {
 
 impl Renewal {
     /// Whether the sender had no lease when it sent this, although it had asked for a whole lease time: no majority's
-    /// acknowledgements arrived. Voters return nonces unchanged, so voters of the first release accept these as well.
+    /// acknowledgements arrived.
     #[must_use]
     pub const fn is_lapsed(&self) -> bool {
         self.nonce >= FLAGGED && self.nonce & 1 == 1
@@ -70,7 +69,7 @@ const fn nonce_of(round: u64, lapsed: bool) -> u64 {
 
 /// The round that an answer with this nonce belongs to.
 pub(super) const fn round_of(nonce: u64) -> u64 {
-    if nonce >= FLAGGED { (nonce - FLAGGED) / 2 } else { nonce }
+    nonce.saturating_sub(FLAGGED) / 2
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

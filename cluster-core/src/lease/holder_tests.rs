@@ -51,17 +51,22 @@ fn event(words: &[&str]) -> Event {
         "wanted" => Event::Wanted(true),
         "idle" => Event::Wanted(false),
         "tick" => Event::Tick,
-        "ack" => Event::Ack { voter: NodeId(number(1)), session, nonce: number(2) },
-        "stranger" => Event::Ack { voter: NodeId(number(1)), session: SessionId(4), nonce: number(2) },
-        "revoked" => {
-            Event::Refused { voter: NodeId(number(1)), session, nonce: number(2), reason: Refusal::Revoked }
+        "ack" => Event::Ack { voter: NodeId(number(1)), session, nonce: nonce_of(number(2), false) },
+        "stranger" => {
+            Event::Ack { voter: NodeId(number(1)), session: SessionId(4), nonce: nonce_of(number(2), false) }
         }
+        "revoked" => Event::Refused {
+            voter: NodeId(number(1)),
+            session,
+            nonce: nonce_of(number(2), false),
+            reason: Refusal::Revoked,
+        },
         // The voter names the configuration 1, of the voters 1 to 3, or 4, of the voters 3 to 5.
         "names" => {
             let at = LogId { term: 1, index: number(3) };
             let voters = if at.index == 4 { [3, 4, 5] } else { [1, 2, 3] };
             let reason = Refusal::OtherVoters(VoterConfig { at, groups: groups(&[&voters]) });
-            Event::Refused { voter: NodeId(number(1)), session, nonce: number(2), reason }
+            Event::Refused { voter: NodeId(number(1)), session, nonce: nonce_of(number(2), false), reason }
         }
         other => panic!("unknown event {other}"),
     }
@@ -334,7 +339,11 @@ fn renewals_say_when_no_acknowledgements_arrived_for_a_lease_time() {
         said.dedup();
         said
     };
-    let ack = |voter, round| Event::Ack { voter: NodeId(voter), session: SessionId(5), nonce: round };
+    let ack = |voter, round| Event::Ack {
+        voter: NodeId(voter),
+        session: SessionId(5),
+        nonce: nonce_of(round, false),
+    };
     step(0, Event::Granted(grant(7, 1, groups(&[&[1, 2, 3]]))));
     assert_eq!(step(10_000, Event::Wanted(true)), [false], "it only begins to ask");
     assert_eq!(step(11_900, Event::Tick), [false]);
@@ -353,7 +362,6 @@ fn nonces_increase_whatever_their_flag() {
     let nonces = [(1, false), (2, true), (3, false), (4, false), (5, true)].map(|(r, l)| nonce_of(r, l));
     assert!(nonces.is_sorted_by(|a, b| a < b));
     assert_eq!(nonces.map(round_of), [1, 2, 3, 4, 5]);
-    assert_eq!(round_of(7), 7, "a nonce of the first release");
 }
 
 #[test]
@@ -362,7 +370,11 @@ fn either_clock_ends_the_lease() {
     let mut effects = Vec::new();
     holder.step(at(0), Event::Granted(grant(7, 1, groups(&[&[1]]))), &mut effects);
     holder.step(at(0), Event::Wanted(true), &mut effects);
-    holder.step(at(1), Event::Ack { voter: NodeId(1), session: SessionId(5), nonce: 1 }, &mut effects);
+    holder.step(
+        at(1),
+        Event::Ack { voter: NodeId(1), session: SessionId(5), nonce: nonce_of(1, false) },
+        &mut effects,
+    );
     let suspended = Clocks { boot: Instant::from_millis(2_000), raw: Instant::from_millis(2) };
     assert!(holder.deadline(at(2)).is_some());
     assert!(holder.deadline(suspended).is_none());
@@ -389,13 +401,13 @@ proptest! {
         for (gap, voter, back, answered) in steps {
             now += gap;
             effects.clear();
-            let nonce = sent.len() as u64 - (back % sent.len() as u64);
-            if answered && nonce > 0 {
-                let live = sent.get(&nonce).is_some_and(|s| s + LEASE > now);
+            let round = sent.len() as u64 - (back % sent.len() as u64);
+            if answered && round > 0 {
+                let live = sent.get(&round).is_some_and(|s| s + LEASE > now);
                 if live {
-                    answers.insert((nonce, voter));
+                    answers.insert((round, voter));
                 }
-                let ack = Event::Ack { voter: NodeId(voter), session: SessionId(5), nonce };
+                let ack = Event::Ack { voter: NodeId(voter), session: SessionId(5), nonce: nonce_of(round, false) };
                 holder.step(at(now), ack, &mut effects);
             } else {
                 holder.step(at(now), Event::Tick, &mut effects);

@@ -59,13 +59,9 @@ impl Ledger {
             return Err(UnsupportedLevel { index: at.index, level: command.level });
         }
         self.advance(at);
-        let had_start_waits = self.has(Feature::StartWaits);
-        let had_deadlines = self.has(Feature::ServingDeadlines);
-        self.raise_level(command.level);
+        let raised = self.raise_level(command.level);
         self.advance_clock(WallTime(command.proposed_at.0.min(NUMBER_MAX)));
-        if !had_start_waits && self.has(Feature::StartWaits) {
-            self.adopt_start_waits();
-        }
+        self.migrate_before_entry(raised);
         if let Err(reused) = self.check_request(command.request, command.content) {
             return Ok(Reply::Rejected(reused));
         }
@@ -85,9 +81,7 @@ impl Ledger {
         self.remember_reply(command, entry.id, &reply);
         self.regroup_after(&command.body);
         self.record_arrivals(&entry);
-        if !had_deadlines && self.has(Feature::ServingDeadlines) {
-            self.adopt_interruptions(&entry);
-        }
+        self.migrate_after_entry(raised, &entry);
         self.record_interruptions(&entry);
         self.record_start_waits();
         self.workloads.update_index(at.index);
@@ -111,6 +105,7 @@ impl Ledger {
         match body {
             Body::Founded { cluster, name, settings } => self.founded(entry, *cluster, name, settings),
             Body::LeaderElected { node } => self.leader_elected(entry, *node),
+            Body::LevelRaised => Ok(Reply::Done),
             Body::MajorityRestored { span } => self.majority_restored(entry, *span),
             Body::VotersSet { voters } => self.voters_set(entry, *voters),
             Body::VotersChanged { joined, left, reason } => self.voters_changed(entry, joined, left, reason),

@@ -23,7 +23,11 @@ use std::collections::BTreeMap;
 ///
 /// A level is a set of rules for [`Ledger::apply`](super::Ledger::apply). Level 1 is that of the first release. See
 /// `ledger/level.rs` for when a level comes into force, and docs/internals/adr/0012-feature-levels.md for how to add one.
-pub const FEATURE_LEVEL: u16 = 5;
+pub const FEATURE_LEVEL: u16 = 6;
+/// The level of [`OLDEST_RELEASE`], and the lowest that this build writes. Lower ones occur only in stored logs.
+pub const OLDEST_LEVEL: u16 = 5;
+/// The oldest release whose agents can run in one cluster with this build.
+pub const OLDEST_RELEASE: &str = "0.4";
 
 /// One entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -492,6 +496,8 @@ pub enum Body {
     /// Stops the workloads whose turn has come.
     ClusterStopAdvanced,
     ClusterStarted,
+    /// Does nothing but bring its feature level into force.
+    LevelRaised,
     /// A step in a change of the timing profile. Feature level 5.
     ProfileChanged(crate::profile_change::Step),
 

@@ -1,4 +1,4 @@
-//! The rules that each feature level has added, by name. level.rs decides when a level comes into force.
+//! The rules of the ledger that each feature level has changed, by name. level.rs decides when a level comes into force.
 //!
 //! A new feature belongs to the highest level, unless that has been released. A feature never changes its level.
 
@@ -44,12 +44,8 @@ features! {
         Fencing,
         /// A slot remembers the node on which its instance last ran.
         HomeNode,
-        /// A node's profile has its resources, units and missing programs.
-        HostAbilities,
         /// A slot remembers when its start was ordered, so that it is shown as starting and not as down.
         OrderTimes,
-        /// A message may have reached only some of its recipients.
-        PartialDelivery,
         /// The system that posted an alert can shorten or resolve it.
         PostedAlertEnds,
         /// Events have durations in fitting units, and clearer summaries.
@@ -74,8 +70,6 @@ features! {
     level 3 {
         /// The ledger records when a node's agent was restarted.
         AgentRestarts,
-        /// A host announces that it shuts down.
-        AnnouncedShutdown,
         /// The status of a backup has its repository and its last attempt, and survives a restart of the workload.
         BackupAttempts,
         /// Moving an instance to the node that it runs on cancels a pending move.
@@ -88,8 +82,6 @@ features! {
         ExclusiveInstances,
         /// The audit trail has every change, with its token, and thins out floods.
         FullAuditTrail,
-        /// A restored ledger keeps enforced roles, revoked names and the former cluster ids.
-        FullLedgerRestore,
         /// The ledger counts the attempts of jobs and their overdue runs, and knows planned exits.
         JobAttempts,
         /// Instances take on a change without a restart, and replicas may have gaps in their indexes.
@@ -108,18 +100,10 @@ features! {
         NodeAddresses,
         /// Requests are remembered with a fingerprint, and forgotten by their order in the log.
         OrderedRequests,
-        /// An instance is paused instead of killed when its short lease expires.
-        Pausing,
         /// Units and containers report when they are ready.
         Readiness,
-        /// A node chooses another port if a program has taken the assigned one.
-        ReassignedPorts,
-        /// Texts of alerts and diagnoses are stored with their ids.
-        TextIds,
         /// Only tokens that can still be used count towards their limit.
         UsableTokenLimit,
-        /// Both hosts of a cluster of two vote.
-        VotingPair,
     }
     level 4 {
         /// The ledger records the copies of a database, its stalled servers and its archived WAL.
@@ -128,14 +112,6 @@ features! {
         DatabaseUpgrades,
         /// The ledger has the symbolic links out of data directories.
         DataLinks,
-        /// Hosts report which workloads they couldn't start.
-        HostExaminations,
-        /// The ledger records the times in which the cluster had no leader.
-        LeaderlessSpans,
-        /// Hosts report the processes that still run replaced files, and single instances can be restarted.
-        OutdatedProcesses,
-        /// Agents accept `z` and `Z` in the volumes of containers.
-        RelabeledVolumes,
         /// The event about a deleted address recommends no setting of systemd-networkd.
         RestoredAddressText,
         /// A change or a start of a workload resets its retry counters, also while an attempt is under way.
@@ -146,9 +122,7 @@ features! {
         SparedInstances,
         /// The ledger records how long workloads waited for their starts.
         StartWaits,
-        /// Snapshots of databases are tar archives.
-        StreamedSnapshots,
-        /// All texts are stored with their ids, not only those of alerts and diagnoses.
+        /// All texts are stored with their ids. At level 3, only those of alerts and diagnoses are.
         TextIdsEverywhere,
     }
     level 5 {
@@ -183,14 +157,8 @@ features! {
         ReplacedCopies,
         /// A volume without `size` grows for a restore or an import.
         RequestedGrowth,
-        /// A workload that stays at risk has an alert.
-        RiskAlerts,
         /// The ledger records since when instances don't serve, and a failure once that has passed its deadline.
         ServingDeadlines,
-        /// A reload becomes a restart if the service reads a changed file only at its start.
-        RestartForFiles,
-        /// The ledger records the owner and mode that the files of a workload inherit on all hosts.
-        SharedFileAccess,
         /// Each server of a database admits clients from the subnets of all its servers.
         SharedSubnets,
         /// The standby of a database or a volume starts again on its node while that is quarantined.
@@ -199,5 +167,9 @@ features! {
         UndoLogs,
         /// The ledger records whether clients arrive at the owner of an address, and for how long they didn't.
         VerifiedAddresses,
+    }
+    level 6 {
+        /// The ledger records that a service has run on its volume.
+        ServedVolumes,
     }
 }

@@ -6,7 +6,8 @@
 //! apply it. From the first such entry on the level is in force, for every later entry.
 
 use super::{
-    Body, FEATURE_LEVEL, Feature, Ledger, NodeProfile, NodeState, Rejection, RejectionReason, apply::reject,
+    Body, FEATURE_LEVEL, Feature, Ledger, Node, NodeProfile, NodeState, OLDEST_LEVEL, Rejection,
+    RejectionReason, apply::reject,
 };
 use crate::text::{
     Text,
@@ -26,24 +27,28 @@ impl Ledger {
         feature.is_in(self.level)
     }
 
-    /// Whether the next entry may use the feature. That entry then brings the feature's level into force.
-    #[must_use]
-    pub fn may_use(&self, feature: Feature) -> bool {
-        feature.is_in(self.next_level())
-    }
-
     /// The level of the next entry that a leader with this ledger writes: the highest that every living node can apply.
-    /// It never goes down, and stays at 1 until the founders have joined.
+    /// It never goes down, and is at least [`OLDEST_LEVEL`]: after an upgrade with all hosts stopped, the ledger still shows
+    /// the old builds.
     #[must_use]
     pub fn next_level(&self) -> u16 {
-        let in_force = self.level.max(1);
+        let lowest = self.level.max(OLDEST_LEVEL);
+        // Nothing is known of the founders that haven't joined yet.
         let founders = self.cluster.as_ref().map_or(u32::MAX, |cluster| cluster.settings.voters);
         if self.nodes.len() < usize::try_from(founders).unwrap_or(usize::MAX) {
-            return in_force;
+            return lowest;
         }
-        let living = self.nodes.values().filter(|node| node.state == NodeState::Alive);
-        let common = living.map(|node| node.profile.feature_level).min().unwrap_or(in_force);
-        common.clamp(in_force, FEATURE_LEVEL.max(in_force))
+        let common = self.living_nodes().map(|node| node.profile.feature_level).min().unwrap_or(lowest);
+        common.clamp(lowest, FEATURE_LEVEL.max(lowest))
+    }
+
+    fn living_nodes(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.values().filter(|node| node.state == NodeState::Alive)
+    }
+
+    /// The living nodes whose builds can't apply entries of this level.
+    pub fn nodes_below_level(&self, level: u16) -> impl Iterator<Item = &NodeProfile> {
+        self.living_nodes().map(|node| &node.profile).filter(move |profile| profile.feature_level < level)
     }
 
     /// Whether an entry with this body may be written now.
@@ -55,11 +60,7 @@ impl Ledger {
         if self.next_level() >= needed {
             return Ok(());
         }
-        let outdated = |node: &&super::state::Node| {
-            node.state == NodeState::Alive && node.profile.feature_level < needed
-        };
-        let names: Vec<&str> =
-            self.nodes.values().filter(outdated).map(|node| node.profile.name.as_str()).collect();
+        let names: Vec<&str> = self.nodes_below_level(needed).map(|profile| profile.name.as_str()).collect();
         let message = match names.as_slice() {
             [] => rejections::FOUNDERS_MISSING.text(),
             names => rejections::UPGRADE_UNFINISHED.with(&[&general::SPACED_NAMES.join(names)]),
@@ -67,37 +68,9 @@ impl Ledger {
         Err(reject(RejectionReason::UpgradeUnfinished, message))
     }
 
-    /// Removes the ids from the texts of an entry, unless level 3 is in force.
-    #[must_use]
-    pub fn with_storable_texts(&self, mut body: Body) -> Body {
-        match &mut body {
-            _ if self.has(Feature::TextIds) => {}
-            Body::AlertRaised { summary, description, .. } => {
-                summary.remove_ids();
-                description.remove_ids();
-            }
-            Body::AlertEnded { summary, .. } => summary.remove_ids(),
-            Body::FailureDiagnosed { diagnosis, .. } => diagnosis.remove_text_ids(),
-            _ => {}
-        }
-        body
-    }
-
     /// Formats a duration for a text that the ledger keeps. Level 1 writes milliseconds.
     pub(super) fn span(&self, ms: u64) -> Text {
         if self.has(Feature::ReadableEvents) { Text::duration(ms) } else { format!("{ms} ms").into() }
-    }
-
-    pub(super) fn raise_level(&mut self, level: u16) {
-        // At level 1, snapshots keep the format of the first release.
-        if level > self.level.max(1) {
-            let were_ordered = self.has(Feature::OrderedRequests);
-            self.level = level;
-            self.format = level;
-            if self.has(Feature::OrderedRequests) && !were_ordered {
-                self.order_requests();
-            }
-        }
     }
 
     /// Rejects a node whose build can't apply entries of the level in force.

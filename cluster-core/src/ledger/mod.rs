@@ -27,6 +27,7 @@ mod leaderless;
 mod leases;
 mod level;
 mod maintenance;
+mod migrate;
 mod needed_level;
 mod nodes;
 mod proposer;

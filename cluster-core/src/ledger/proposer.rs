@@ -36,6 +36,7 @@ impl Body {
             Self::Founded { .. }
             | Self::VotersChanged { .. }
             | Self::LeaderElected { .. }
+            | Self::LevelRaised
             | Self::MajorityRestored { .. }
             | Self::Recovered { .. }
             | Self::NodesDead { .. }

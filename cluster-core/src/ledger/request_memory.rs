@@ -42,7 +42,7 @@ pub struct RequestMemory {
 }
 
 impl RequestMemory {
-    fn insert(&mut self, answered: Answered) {
+    pub(super) fn insert(&mut self, answered: Answered) {
         let request = answered.request;
         self.bytes += size(&answered.reply);
         if let Some(before) = self.answered.insert(request, answered) {
@@ -136,14 +136,5 @@ impl Ledger {
             oldest.map(|id| self.requests.remove(&id));
         }
         self.requests.insert(request, (now, reply.clone()));
-    }
-
-    /// Takes over the requests that were remembered by their time. Called when feature level 3 comes into force.
-    pub(super) fn order_requests(&mut self) {
-        let mut requests: Vec<_> = core::mem::take(&mut self.requests).into_iter().collect();
-        requests.sort_by_key(|(id, (time, _))| (*time, *id));
-        for (request, (_, reply)) in requests {
-            self.request_memory.insert(Answered { request, entry: 0, content: 0, reply });
-        }
     }
 }

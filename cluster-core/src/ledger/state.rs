@@ -25,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The newest version of the ledger's own layout that this build reads. The version is the first field of a snapshot:
 /// that of the feature level in force, so that older builds can read it until then.
-pub const LEDGER_FORMAT: u16 = 5;
+pub const LEDGER_FORMAT: u16 = 6;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ledger {

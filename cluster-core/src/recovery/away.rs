@@ -5,7 +5,7 @@ use super::{Key, Round, Wait};
 use crate::{
     ids::{LeaseEpoch, NodeId},
     lease::{LONG_LEASE, LeaseKind},
-    ledger::{Away, Body, Feature, Ledger, NodeState, WorkloadSpec},
+    ledger::{Away, Body, Ledger, NodeState, WorkloadSpec},
     text::{
         Text,
         catalogue::{evidence, records},
@@ -27,7 +27,6 @@ const REPORTS_WITHIN: Duration = Duration::from_secs(3);
 #[must_use]
 pub fn lease_for(ledger: &Ledger, spec: &WorkloadSpec) -> LeaseKind {
     match spec.lease() {
-        _ if !ledger.has(Feature::LongLease) => LeaseKind::Short,
         LeaseKind::Short if voters::is_pair(ledger) => LeaseKind::Long,
         kind => kind,
     }

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     database::Database,
     ids::Generation,
-    ledger::{AgentState, Body, Feature, Workload},
+    ledger::{AgentState, Body, Workload},
     text::Text,
 };
 use core::time::Duration;
@@ -59,9 +59,8 @@ impl Round<'_, '_> {
         {
             return;
         }
-        let stays = workload.spec.storage.has_snapshots()
-            && self.view.ledger.may_use(Feature::NewestData)
-            && planned_stops::stays(self.choices, workload, index);
+        let stays =
+            workload.spec.storage.has_snapshots() && planned_stops::stays(self.choices, workload, index);
         let next = planned_stops::next_node(self.choices, workload, index);
         let mut is_due = |since, pause| self.has_lasted(Wait::Ready(generation, since), since, pause);
         let order = match next {

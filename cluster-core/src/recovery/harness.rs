@@ -55,7 +55,7 @@ pub(crate) struct Play {
     pub recorded: BTreeMap<NodeId, Recording>,
     pub term: u64,
     /// The feature level of all nodes.
-    level: u16,
+    pub level: u16,
     voters: BTreeSet<NodeId>,
     queue: Vec<(u64, Happens)>,
     last_ack: BTreeMap<NodeId, u64>,

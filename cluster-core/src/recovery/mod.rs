@@ -528,9 +528,8 @@ impl Round<'_, '_> {
                     }
                     Need::Prove { failure, started_at, wait } => {
                         let lasted = self.has_lasted(Wait::Prove(failure, started_at), started_at, wait);
-                        let body = Body::FailureRecovered { failure };
-                        if lasted && ledger.next_level() >= body.needed_level() {
-                            self.propose(Key::Recovered(failure), body);
+                        if lasted {
+                            self.propose(Key::Recovered(failure), Body::FailureRecovered { failure });
                         }
                     }
                     Need::AwaitHost { node, since, pause } => {

@@ -8,8 +8,7 @@ use super::{
 use crate::{
     ids::NodeId,
     ledger::{
-        DataRole, DataSpec, Feature, InstanceState, Ledger, NodeState, Placement, Readiness, Scheduling,
-        Workload,
+        DataRole, DataSpec, InstanceState, Ledger, NodeState, Placement, Readiness, Scheduling, Workload,
     },
     time::WallTime,
 };
@@ -121,8 +120,9 @@ pub fn next_node(choices: &Choices<'_, '_>, workload: &Workload, index: u32) -> 
     let drains =
         ledger.nodes.get(&placement.node).is_some_and(|node| node.scheduling != Scheduling::Eligible);
     // Data that the next node can't read stays where it is.
-    let must_be_ready =
-        keeps_data(ledger, workload) && slot.loss_accepted.is_none() && !host_stops(ledger, placement);
+    let must_be_ready = workload.spec.storage.moves_by_snapshots()
+        && slot.loss_accepted.is_none()
+        && !host_stops(ledger, placement);
     match order.state {
         Readiness::Ready => Ready::Yes,
         // Reading the list of snapshots takes a minute at most.
@@ -138,10 +138,6 @@ pub fn next_node(choices: &Choices<'_, '_>, workload: &Workload, index: u32) -> 
 /// Whether the host of the instance shuts down. The instance can't stay then, whatever becomes of its snapshots.
 fn host_stops(ledger: &Ledger, placement: &Placement) -> bool {
     ledger.nodes.get(&placement.node).is_some_and(|node| node.stops)
-}
-
-fn keeps_data(ledger: &Ledger, workload: &Workload) -> bool {
-    ledger.has(Feature::NewestData) && workload.spec.storage.moves_by_snapshots()
 }
 
 /// Whether the successor of this instance starts on the same node with the same data.
@@ -190,7 +186,7 @@ pub fn before_move(ledger: &Ledger, workload: &Workload, index: u32) -> BeforeMo
         return BeforeMove::Unmovable;
     }
     let is_free = slot.loss_accepted.is_some() || placement.state != InstanceState::Running;
-    if is_free || host_stops(ledger, placement) || !keeps_data(ledger, workload) {
+    if is_free || host_stops(ledger, placement) || !workload.spec.storage.moves_by_snapshots() {
         return BeforeMove::Nothing;
     }
     if placement.data_role == DataRole::Returned && is_drained && slot.moving.is_none() {

@@ -14,8 +14,8 @@ use crate::{
     database::volume::{Volume, service::Demand, users},
     ids::{FailureId, Generation, LeaseEpoch, NodeId},
     ledger::{
-        DataPlace, Failure, FailureState, Feature, InstanceState, JobLimit, Kind, Ledger, Lost, Mark, Node,
-        NodeState, Placement, Reload, Restore, Role, Slot, Subject, Wait, Workload,
+        DataPlace, Failure, FailureState, InstanceState, JobLimit, Kind, Ledger, Lost, Mark, Node, NodeState,
+        Placement, Reload, Restore, Role, Slot, Subject, Wait, Workload,
     },
     text::{
         Text,
@@ -274,9 +274,7 @@ fn for_present_version(ledger: &Ledger, workload: &Workload, placement: &Placeme
     }
     // A process that is starting may not survive a signal. A project only recreates the containers whose files have
     // changed, and may never get ready without that.
-    let recreates_containers = ledger.has(Feature::LastGoodSecrets)
-        && placement.state == InstanceState::Running
-        && !placement.services.is_empty();
+    let recreates_containers = placement.state == InstanceState::Running && !placement.services.is_empty();
     if !workload.is_outdated(placement) {
         let is_wanted = placement.reload == Some(Reload::Wanted);
         return if is_wanted && (serves || recreates_containers) {
@@ -304,7 +302,7 @@ fn for_present_version(ledger: &Ledger, workload: &Workload, placement: &Placeme
 /// Whether the instance is outdated by a change that doesn't touch its process, and its node still fits.
 #[must_use]
 pub fn may_keep(ledger: &Ledger, workload: &Workload, placement: &Placement) -> bool {
-    if !ledger.has(Feature::KeptInstances) || !workload.is_outdated(placement) {
+    if !workload.is_outdated(placement) {
         return false;
     }
     let (old, new) = (workload.spec_of(placement), &workload.spec);

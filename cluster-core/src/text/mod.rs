@@ -6,7 +6,6 @@
 
 pub mod catalogue;
 mod encoding;
-pub mod legacy;
 pub mod repeats;
 mod storage;
 mod template;
@@ -129,15 +128,10 @@ impl Text {
         &self.english
     }
 
-    /// Whether more than the English sentence is stored. Builds below feature level 3 can't read such a text.
+    /// Whether more than the English sentence is stored.
     #[must_use]
     pub fn has_ids(&self) -> bool {
         !self.code.is_empty()
-    }
-
-    /// Keeps only the English sentence.
-    pub fn remove_ids(&mut self) {
-        self.code = String::new();
     }
 
     /// What the text was made from. `None` if it has no id, or a kind of value that this build doesn't know.

@@ -1,6 +1,6 @@
 //! How a text is serialised: as a pair of its English sentence and its code, or as the sentence alone.
 //!
-//! The sentence alone is written if the text has no id, in JSON, and for readers below feature level 4.
+//! The sentence alone is written if the text has no id, in JSON, and in a ledger below feature level 4.
 
 use super::Text;
 use crate::ledger::Feature;
@@ -15,7 +15,7 @@ thread_local! {
     static READER_KNOWS_IDS: Cell<bool> = const { Cell::new(true) };
 }
 
-/// Runs `serialize` so that builds of this feature level can read all texts that it writes.
+/// Runs `serialize` for a ledger of this feature level. Below level 4, copies of a ledger agree only on the sentences.
 pub fn for_level<T>(level: u16, serialize: impl FnOnce() -> T) -> T {
     let before = READER_KNOWS_IDS.replace(Feature::TextIdsEverywhere.is_in(level));
     let result = serialize();

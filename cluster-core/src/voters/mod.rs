@@ -24,7 +24,7 @@ pub use zones::balanced_count;
 use crate::{
     ids::{LogId, NodeId},
     lease::{LONG_LEASE, VoterConfig},
-    ledger::{DataPlace, Feature, Ledger, NodeState, Revocation, Role, VoterSettings, Wait},
+    ledger::{DataPlace, Ledger, NodeState, Revocation, Role, VoterSettings, Wait},
     recovery::RecoveryView,
     text::{Text, catalogue::evidence},
     time::{Instant, WallTime},
@@ -116,8 +116,7 @@ impl VoterPlanner {
     ) -> Option<Step> {
         self.update(now, view, raft);
         let ledger = view.ledger;
-        // Older agents know no configuration with two groups.
-        if !ledger.may_use(Feature::VoterChanges) || raft.config.groups.is_empty() {
+        if raft.config.groups.is_empty() {
             return None;
         }
         if raft.config.groups.len() > 1 {
@@ -221,10 +220,7 @@ fn revokes_soon(ledger: &Ledger, wall: WallTime) -> bool {
 pub fn is_pair(ledger: &Ledger) -> bool {
     let mut listed = ledger.nodes.values().filter(|node| node.state != NodeState::Left);
     let is_two = listed.clone().take(3).count() == 2;
-    ledger.has(Feature::VotingPair)
-        && is_two
-        && settings(ledger).count > 1
-        && listed.all(|node| node.profile.role == Role::Member)
+    is_two && settings(ledger).count > 1 && listed.all(|node| node.profile.role == Role::Member)
 }
 
 fn has_log(raft: &RaftState, node: NodeId) -> bool {

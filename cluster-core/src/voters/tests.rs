@@ -48,7 +48,7 @@ impl Play {
 
     fn commit(&mut self, body: Body) {
         let at = LogId { term: 1, index: self.ledger.applied.index + 1 };
-        let level = self.ledger.next_level().max(body.needed_level());
+        let level = self.ledger.next_level();
         let (actor, proposed_at) = ("node:n1".to_owned(), WallTime(self.now_ms));
         let command =
             Command { level, actor, request: RequestId(0), proposed_at, caller: None, content: 0, body };
@@ -326,7 +326,7 @@ fn a_former_voter_that_returns_ends_the_majority_of_a_zone_at_once() {
 }
 
 #[test]
-fn nothing_changes_while_the_end_of_a_lease_is_not_proven_or_older_agents_live() {
+fn nothing_changes_while_the_end_of_a_lease_is_not_proven() {
     let mut play = Play::new(&["n1 a", "n2 a", "n3 a"], 1);
     let node = id("n3");
     let epoch = play.ledger.nodes[&node].epoch;

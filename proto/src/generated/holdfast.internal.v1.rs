@@ -19,7 +19,7 @@ pub struct EnrolRequest {
     /// How often the request was forwarded already.
     #[prost(uint32, tag = "7")]
     pub hops: u32,
-    /// Set if the certificate is for the node's server of this database. The leader chooses its names. From level 4 on.
+    /// Set if the certificate is for the node's server of this database. The leader chooses its names.
     #[prost(string, tag = "8")]
     pub database: ::prost::alloc::string::String,
 }
@@ -129,9 +129,6 @@ pub struct MeetResponse {
     pub members: ::prost::alloc::vec::Vec<Record>,
     #[prost(message, repeated, tag = "5")]
     pub waiting: ::prost::alloc::vec::Vec<Record>,
-    /// Not used, always 0.
-    #[prost(uint64, tag = "6")]
-    pub pledged_to: u64,
     #[prost(uint32, tag = "9")]
     pub feature_level: u32,
     /// The voters, as far as the responder knows. An agent without a vote can follow any of them.
@@ -502,8 +499,7 @@ pub struct ReportRequest {
     /// Set by a voter that has no gossip stream to the leader.
     #[prost(message, optional, tag = "5")]
     pub account: ::core::option::Option<Account>,
-    /// The node that the request is for. If another node has its address now, that node rejects the request. 0 if the
-    /// sender doesn't tell.
+    /// The node that the request is for. If another node has its address now, that node rejects the request.
     #[prost(uint64, tag = "6")]
     pub to: u64,
 }
@@ -686,8 +682,7 @@ pub struct PromiseRequest {
     /// As in ReportRequest.
     #[prost(uint64, tag = "5")]
     pub to: u64,
-    /// The newest configuration of voters in the leader's log. A voter with another one gives no promise. 0 if the leader
-    /// doesn't tell.
+    /// The newest configuration of voters in the leader's log. A voter with another one gives no promise.
     #[prost(uint64, tag = "6")]
     pub config_term: u64,
     #[prost(uint64, tag = "7")]
@@ -772,9 +767,6 @@ pub struct ProposeResponse {
 pub struct FollowRequest {
     #[prost(uint64, tag = "1")]
     pub cluster_id: u64,
-    /// Not used: the stream always begins with a snapshot.
-    #[prost(uint64, tag = "2")]
-    pub after_index: u64,
     /// As in ReportRequest.
     #[prost(uint64, tag = "3")]
     pub to: u64,
@@ -818,7 +810,7 @@ pub mod follow_response {
         /// The voters are the same as in the message before, and `voters` and `groups` are empty.
         #[prost(bool, tag = "6")]
         pub voters_as_before: bool,
-        /// Which nodes vote. Without any group, all of them do.
+        /// Which nodes vote.
         #[prost(message, repeated, tag = "7")]
         pub groups: ::prost::alloc::vec::Vec<super::VoterGroup>,
     }
@@ -1926,7 +1918,7 @@ pub mod peer_service_client {
                 );
             self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
-        /// A standby asks how the services that run on this node are set up. From feature level 5 on.
+        /// A standby asks how the services that run on this node are set up.
         pub async fn get_setups(
             &mut self,
             request: impl tonic::IntoRequest<super::GetSetupsRequest>,
@@ -1953,7 +1945,7 @@ pub mod peer_service_client {
                 );
             self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
-        /// Streams the archive of a project's image that no registry has. From feature level 5 on.
+        /// Streams the archive of a project's image that no registry has.
         pub async fn get_image(
             &mut self,
             request: impl tonic::IntoRequest<super::GetImageRequest>,
@@ -2190,7 +2182,7 @@ pub mod peer_service_server {
             tonic::Response<super::TestAddressResponse>,
             tonic::Status,
         >;
-        /// A standby asks how the services that run on this node are set up. From feature level 5 on.
+        /// A standby asks how the services that run on this node are set up.
         async fn get_setups(
             &self,
             request: tonic::Request<super::GetSetupsRequest>,
@@ -2204,7 +2196,7 @@ pub mod peer_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Streams the archive of a project's image that no registry has. From feature level 5 on.
+        /// Streams the archive of a project's image that no registry has.
         async fn get_image(
             &self,
             request: tonic::Request<super::GetImageRequest>,

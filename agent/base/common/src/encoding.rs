@@ -1,7 +1,7 @@
 //! Decodes logs and tables: UTF-8, UTF-16 with a byte-order mark, GBK and Windows-1252.
 //!
 //! `encoding_rs` reads the marks and decodes. `chardetng` guesses the code page of lines that aren't UTF-8. Settings are
-//! never read by a guess ([`text_file`](crate::text_file)). Guards don't use this module, because of its large tables.
+//! never read by a guess ([`text_file`](crate::text_file)).
 
 use std::{borrow::Cow, mem};
 

@@ -6,7 +6,7 @@
 //! It is in this crate, so that the program contains the large code that decodes a ledger only once.
 
 use cluster_core::{
-    ledger::{Body, Command, Ledger, Reply},
+    ledger::{Command, Ledger, Reply},
     text,
 };
 use holdfast_common::message_pack;
@@ -46,22 +46,16 @@ fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T, Co
 
 #[must_use]
 pub fn encode_command(command: &Command) -> Vec<u8> {
-    text::for_level(command.level, || encode(command))
+    encode(command)
 }
 
 pub fn decode_command(bytes: &[u8]) -> Result<Command, CodecError> {
     decode("a log entry's command", bytes)
 }
 
-/// Encodes the reply to a command so that its proposer can read it.
 #[must_use]
-pub fn encode_reply(command: &Command, reply: &Reply) -> Vec<u8> {
-    let level = match &command.body {
-        // An agent that is too old for the cluster must be able to read why it is rejected.
-        Body::NodeUp { profile, .. } => profile.feature_level.min(command.level),
-        _ => command.level,
-    };
-    text::for_level(level, || encode(reply))
+pub fn encode_reply(reply: &Reply) -> Vec<u8> {
+    encode(reply)
 }
 
 pub fn decode_reply(bytes: &[u8]) -> Result<Reply, CodecError> {
@@ -129,7 +123,7 @@ mod tests {
 
     /// Builds below level 4 can decode these texts only as strings.
     #[test]
-    fn ids_of_texts_are_written_from_level_4_on() {
+    fn a_ledger_has_the_ids_of_its_texts_from_level_4_on() {
         let text = text::catalogue::evidence::AGENT_GONE.text();
         let has_ids = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).contains(text.encoded());
         for level in 1..=FEATURE_LEVEL {
@@ -139,19 +133,10 @@ mod tests {
                 Reply::Rejected(Rejection { reason: RejectionReason::Invalid, message: text.clone() });
             let mut ledger = Ledger::new();
             ledger.apply(LogId { term: 1, index: 1 }, &command).unwrap();
-            let written = [
-                encode_command(&command),
-                encode_reply(&command, &reply),
-                encode_ledger(&ledger),
-                crate::encode(&ledger, WallTime(1)),
-            ];
-            assert_eq!(written.map(has_ids), [level >= 4; 4], "level {level}");
+            assert!(has_ids(encode_command(&command)) && has_ids(encode_reply(&reply)));
+            let written = [encode_ledger(&ledger), crate::encode(&ledger, WallTime(1))];
+            assert_eq!(written.map(has_ids), [level >= 4; 2], "level {level}");
         }
-        let body = Body::AlertEnded { dedup_key: "key".into(), summary: text.clone() };
-        assert!(
-            has_ids(encode_command(&Command { level: 3, body, ..command() })),
-            "alerts have ids at level 3"
-        );
     }
 
     /// A setting that is missing in an older log gets the value that was built in at that time.

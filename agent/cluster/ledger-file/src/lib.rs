@@ -5,6 +5,7 @@
 //! field names. The ledger in it has a format and a feature level of its own.
 
 pub mod codec;
+pub mod migrate;
 
 use cluster_core::{
     ledger::{FEATURE_LEVEL, LEDGER_FORMAT, Ledger, SavedContent},

@@ -172,8 +172,7 @@ impl NodeFile {
 }
 
 /// Encodes a checksum as 32 blanks, a space for each 0 and a tab for each 1, highest bit first. It stands on a line of
-/// its own after the object: the first release refuses unknown fields, and must be able to read this file after a
-/// downgrade.
+/// its own after the object, where a reader of JSON ignores it.
 fn encode_checksum(sum: u32) -> [u8; 32] {
     std::array::from_fn(|bit| if sum << bit >> 31 == 0 { b' ' } else { b'\t' })
 }

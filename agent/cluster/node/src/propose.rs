@@ -140,7 +140,7 @@ impl Proposer {
                 Err(error) => return refused(error.to_string().into()),
             };
             if let Some(held) = self.rejoin.answer(&command.body) {
-                let reply = codec::encode_reply(command, &Reply::Rejected(held));
+                let reply = codec::encode_reply(&Reply::Rejected(held));
                 return Outcome::Written(status.applied.unwrap_or_default(), reply);
             }
             if let Err(rejection) = self.replica.read(|ledger| ledger.check_writable(&command.body)) {
@@ -242,7 +242,7 @@ impl RaftHandle for Proposer {
         body: Body,
     ) -> BoxFuture<'_, Result<(LogId, Reply), ProposeError>> {
         Box::pin(async move {
-            // The leader may run an older build, which would write a command that other agents can't apply.
+            // The leader may run an older build, which couldn't even decode the command.
             let writable = self.replica.read(|l| l.check_writable(&body));
             writable.map_err(|e| ProposeError::Unwritable { detail: e.message })?;
             let command = self.replica.command(WallTime::default(), actor, request, body);

@@ -97,14 +97,8 @@ pub struct ConfirmedRead {
 #[error("{}", self.to_text())]
 pub enum ReadError {
     NoLeader(Text),
-    Unreachable {
-        leader: NodeId,
-        address: String,
-        why: Text,
-    },
+    Unreachable { leader: NodeId, address: String, why: Text },
     Refused(Text),
-    /// The leader must answer itself.
-    OlderLeader,
 }
 
 impl ToText for ReadError {
@@ -115,7 +109,6 @@ impl ToText for ReadError {
                 requests::LEADER_UNREACHABLE.with(&[leader, address, why])
             }
             Self::Refused(value) => requests::LEADER_REFUSES.with(&[value]),
-            Self::OlderLeader => requests::LEADER_OUTDATED.text(),
         }
     }
 }

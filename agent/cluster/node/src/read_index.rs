@@ -30,8 +30,6 @@ use tokio::sync::watch;
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long an agent waits for an entry that the leader has applied.
 const APPLIED_WITHIN: Duration = Duration::from_secs(4);
-/// The first feature level of agents that answer such requests.
-const LEVEL: u16 = 3;
 
 #[derive(Clone)]
 pub struct ReadIndex {
@@ -119,10 +117,6 @@ impl ReadIndex {
         let no_leader = |why: &Text| ReadError::NoLeader(why.to_owned());
         let leader = self.live.borrow().leader.filter(|leader| *leader != self.me);
         let leader = leader.ok_or_else(|| no_leader(&requests::NONE_KNOWN.text()))?;
-        let level = self.replica.read(|l| l.nodes.get(&leader).map(|node| node.profile.feature_level));
-        if level.is_some_and(|level| level < LEVEL) {
-            return Err(ReadError::OlderLeader);
-        }
         let address = self.live.borrow().address_of(leader, &self.replica.ledger);
         let address = address.ok_or_else(|| no_leader(&requests::ADDRESS_UNKNOWN.text()))?;
         let unreachable = |why: Text| ReadError::Unreachable { leader, address: address.clone(), why };

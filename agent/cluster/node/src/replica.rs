@@ -8,13 +8,13 @@ use crate::raft::Actor;
 use cluster_core::{
     ids::{LogId, RequestId},
     lease::{Acknowledgements, Fact, Groups, affects_leases},
-    ledger::{Body, Command, Feature, LEDGER_FORMAT, Ledger},
+    ledger::{Body, Command, FEATURE_LEVEL, LEDGER_FORMAT, Ledger},
     time::WallTime,
     time_source::SET_BACK_MS,
 };
 use holdfast_common::{clock, ledger_lock::LedgerLock, limits::FEED_ENTRIES};
 use holdfast_consensus::{LogObserver, Machine, MachineError};
-use holdfast_ledger_file::codec;
+use holdfast_ledger_file::{codec, migrate};
 use std::{
     collections::VecDeque,
     sync::{
@@ -93,7 +93,7 @@ impl Replica {
     pub fn new() -> Arc<Self> {
         Arc::new(Self {
             ledger: Arc::new(LedgerLock::new(Ledger::new())),
-            next_level: AtomicU16::new(1),
+            next_level: AtomicU16::new(Ledger::new().next_level()),
             acknowledgements: Mutex::new(Acknowledgements::new(clock::raw())),
             decoded: Mutex::default(),
             applied: watch::Sender::new(0),
@@ -128,23 +128,14 @@ impl Replica {
         command
     }
 
-    /// Gives a command the feature level that the cluster writes, without what that level doesn't know, and its own time or
-    /// this moment, whichever is later. If its time is far ahead, it is from before cluster time was set back, and doesn't
-    /// count.
+    /// Gives a command the feature level that the cluster writes, and its own time or this moment, whichever is later. If
+    /// its time is far ahead, it is from before cluster time was set back, and doesn't count.
     pub fn stamp(&self, command: &mut Command) {
         let (level, now) = (self.next_level.load(Ordering::Relaxed), clock::wall());
         let at = command.proposed_at;
         command.proposed_at = if at.since_ms(now) > SET_BACK_MS { now } else { now.max(at) };
-        command.level = level;
-        if !Feature::Callers.is_in(level) {
-            command.caller = None;
-        }
-        if !Feature::OrderedRequests.is_in(level) {
-            command.content = 0;
-        }
-        if !Feature::FullAuditTrail.is_in(level) {
-            command.caller.iter_mut().for_each(|caller| caller.token = None);
-        }
+        // All founders run the same release.
+        command.level = if matches!(command.body, Body::Founded { .. }) { FEATURE_LEVEL } else { level };
     }
 
     /// The index of the newest entry applied.
@@ -191,13 +182,7 @@ impl Replica {
                 then(&ledger, &command.body);
                 return Ok(Vec::new());
             }
-            if Feature::TextIdsEverywhere.is_in(command.level)
-                && !Feature::TextIdsEverywhere.is_in(ledger.level)
-            {
-                // Until now, only nodes that applied an entry themselves had the ids of its texts. All continue with what a
-                // snapshot has.
-                *ledger = decode(&codec::encode_ledger(&ledger))?;
-            }
+            migrate::before_entry(&mut ledger, &command).map_err(|e| e.to_string())?;
             let members = ledger.nodes.len();
             let reply = ledger.apply(at, &command).map_err(|e| e.to_string())?;
             self.next_level.store(ledger.next_level(), Ordering::Relaxed);
@@ -210,7 +195,7 @@ impl Replica {
             let _nobody_follows = self.feed.send(ReplicaChange::Applied { at, command, joins });
         }
         self.applied.send_replace(at.index);
-        Ok(codec::encode_reply(&command, &reply))
+        Ok(codec::encode_reply(&reply))
     }
 
     /// As [`restore`](Self::restore), with the ledger of another agent, which may be behind. An older ledger is
@@ -373,6 +358,17 @@ mod tests {
             replaces: None,
             returning: None,
         }
+    }
+
+    #[test]
+    fn a_cluster_is_founded_at_the_newest_level() {
+        let replica = Replica::new();
+        let level_of = |body| replica.command(WallTime(0), Actor::default(), RequestId(0), body).level;
+        let founded =
+            Body::Founded { cluster: ClusterId(7), name: "shop".into(), settings: Settings::default() };
+        assert_eq!(level_of(founded), FEATURE_LEVEL);
+        // A voter that has restarted may not have applied its log yet, and its cluster may have older agents.
+        assert_eq!(level_of(node_up(1)), cluster_core::ledger::OLDEST_LEVEL);
     }
 
     #[test]

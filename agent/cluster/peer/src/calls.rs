@@ -78,6 +78,8 @@ pub struct DiscoveryMessage {
     /// `None` while the sender waits for a cluster.
     pub cluster: Option<ClusterId>,
     pub sender: AgentDescription,
+    /// The highest feature level that the sender can apply.
+    pub feature_level: u16,
     /// Whether the sender may found a cluster. Others only join one.
     pub founds: bool,
     pub members: Vec<AgentDescription>,
@@ -130,7 +132,7 @@ pub async fn meet(
         sender: Some(record(&mine.sender)),
         founds: mine.founds,
         waiting: mine.waiting.iter().map(|(n, a)| address_record(*n, a)).collect(),
-        feature_level: u32::from(cluster_core::ledger::FEATURE_LEVEL),
+        feature_level: mine.feature_level.into(),
     };
     let answer = within(timeout, client(channel).meet(timed(request, timeout))).await?;
     meeting_from_answer(answer).ok_or_else(|| PeerError::Refused("its answer doesn't name the sender".into()))
@@ -215,7 +217,6 @@ pub async fn promise(
         config_index: config.index,
     };
     let answer = within(timeout, client(channel).promise(timed(request, timeout))).await?;
-    // Agents of release 53815be ignore `to`, but their answer names the voter.
     check_responder(voter, NodeId(answer.voter))?;
     Ok(answer.promised.then(|| Duration::from_micros(answer.remaining_us)))
 }
@@ -247,7 +248,7 @@ pub async fn ping(channel: Channel, cluster: ClusterId, timeout: Duration) -> Re
     Ok(NodeId(within(timeout, client(channel).ping(request)).await?.node))
 }
 
-/// Asks `node` for cluster time. `None` if its version doesn't send it.
+/// Asks `node` for cluster time. `None` if it doesn't know the time yet.
 pub async fn time(
     channel: Channel,
     cluster: ClusterId,
@@ -452,6 +453,7 @@ pub fn meeting_from_request(r: pb::MeetRequest) -> Option<DiscoveryMessage> {
         cluster_name: r.cluster_name,
         cluster: (r.cluster_id != 0).then_some(ClusterId(r.cluster_id)),
         sender: acquaintance(r.sender?),
+        feature_level: r.feature_level.try_into().ok()?,
         founds: r.founds,
         members: Vec::new(),
         waiting: places_from(r.waiting),
@@ -467,6 +469,7 @@ pub fn meeting_from_answer(r: pb::MeetResponse) -> Option<DiscoveryMessage> {
         cluster_name: r.cluster_name,
         cluster: (r.cluster_id != 0).then_some(ClusterId(r.cluster_id)),
         sender: acquaintance(r.responder?),
+        feature_level: r.feature_level.try_into().ok()?,
         founds: r.founds,
         members: r.members.into_iter().map(acquaintance).collect(),
         waiting: places_from(r.waiting),
@@ -484,8 +487,7 @@ pub(super) fn meeting_to_answer(m: DiscoveryMessage) -> pb::MeetResponse {
         responder: Some(record(&m.sender)),
         members: m.members.iter().map(record).collect(),
         waiting: m.waiting.iter().map(|(n, a)| address_record(*n, a)).collect(),
-        pledged_to: 0,
-        feature_level: u32::from(cluster_core::ledger::FEATURE_LEVEL),
+        feature_level: m.feature_level.into(),
         voters: m.voters.iter().map(|(n, a)| address_record(*n, a)).collect(),
         leader: m.leader.map_or(0, |leader| leader.0),
         founds: m.founds,

@@ -29,10 +29,9 @@ const CLUSTER: ClusterId = ClusterId(9);
 const WITHIN: Duration = Duration::from_secs(5);
 const AT: LogId = LogId { term: 1, index: 2 };
 
-/// The agent of node `me`. Agents of release 53815be don't check the recipient of a request.
+/// The agent of node `me`.
 struct Answers {
     me: NodeId,
-    checks_recipient: bool,
 }
 
 impl PeerHandler for Answers {
@@ -59,12 +58,8 @@ impl PeerHandler for Answers {
     fn authority_key(&self, _: ClusterId, _: NodeId) -> Result<String, Refused> {
         unreachable!("no test calls this")
     }
-    fn check_request_recipient(&self, to: NodeId) -> Result<(), Refused> {
-        if self.checks_recipient && to != self.me {
-            Err(Refused::No(format!("this isn't {to}").into()))
-        } else {
-            Ok(())
-        }
+    fn check_recipient(&self, to: NodeId) -> Result<(), Refused> {
+        if to != self.me { Err(Refused::No(format!("this isn't {to}").into())) } else { Ok(()) }
     }
     fn meet(&self, _: DiscoveryMessage) -> BoxFuture<'_, Result<DiscoveryMessage, Refused>> {
         unreachable!("no test calls this")
@@ -118,7 +113,7 @@ impl PeerHandler for Answers {
         _: ClusterId,
         _: LeaseEpoch,
         _: LogId,
-        _: Option<LogId>,
+        _: LogId,
     ) -> Result<(NodeId, Option<Duration>), Refused> {
         Ok((self.me, Some(Duration::ZERO)))
     }
@@ -179,11 +174,10 @@ impl PeerHandler for Answers {
     }
 }
 
-async fn serve(me: NodeId, checks_recipient: bool) -> String {
+async fn serve(me: NodeId) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let server =
-        tonic::transport::Server::builder().add_service(service(Arc::new(Answers { me, checks_recipient })));
+    let server = tonic::transport::Server::builder().add_service(service(Arc::new(Answers { me })));
     tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
     address
 }
@@ -191,20 +185,18 @@ async fn serve(me: NodeId, checks_recipient: bool) -> String {
 #[tokio::test]
 async fn promise_of_another_voter_is_refused() {
     let peers = Peers::new(None);
-    for checks_recipient in [true, false] {
-        let address = serve(NodeId(2), checks_recipient).await;
-        let ask =
-            |voter| promise(peers.channel(&address).unwrap(), CLUSTER, voter, LeaseEpoch(5), AT, AT, WITHIN);
-        assert_eq!(ask(NodeId(2)).await, Ok(Some(Duration::ZERO)));
-        let other = ask(NodeId(1)).await;
-        assert!(matches!(other, Err(PeerError::Refused(_))), "{checks_recipient}: {other:?}");
-    }
+    let address = serve(NodeId(2)).await;
+    let ask =
+        |voter| promise(peers.channel(&address).unwrap(), CLUSTER, voter, LeaseEpoch(5), AT, AT, WITHIN);
+    assert_eq!(ask(NodeId(2)).await, Ok(Some(Duration::ZERO)));
+    let other = ask(NodeId(1)).await;
+    assert!(matches!(other, Err(PeerError::Refused(_))), "{other:?}");
 }
 
 #[tokio::test]
 async fn requests_for_another_node_are_refused() {
     let (peers, me) = (Peers::new(None), NodeId(7));
-    let address = serve(NodeId(2), true).await;
+    let address = serve(NodeId(2)).await;
     let channel = || peers.channel(&address).unwrap();
     for (asked, answers) in [(NodeId(2), true), (NodeId(1), false)] {
         let subject = NodeId(3);
@@ -218,7 +210,7 @@ async fn requests_for_another_node_are_refused() {
 #[tokio::test]
 async fn renewal_answers_of_another_node_are_ignored() {
     let peers = Arc::new(Peers::new(None));
-    let address = serve(NodeId(2), false).await;
+    let address = serve(NodeId(2)).await;
     let renewal = Renewal {
         node: NodeId(7),
         epoch: LeaseEpoch(5),

@@ -23,6 +23,7 @@ impl DiscoveryMessage {
             cluster_name: String::new(),
             cluster: None,
             sender,
+            feature_level: cluster_core::ledger::FEATURE_LEVEL,
             founds: false,
             members: Vec::new(),
             waiting: Vec::new(),

@@ -22,7 +22,7 @@ pub enum DrillAction {
     },
     End,
     /// Asks a node whether it could fall silent. It refuses the request if it couldn't. This is sent as the
-    /// registration of [`NO_DRILL`], which agents of version 0.2 accept without any effect.
+    /// registration of [`NO_DRILL`].
     CheckSilence,
 }
 

@@ -86,7 +86,7 @@ pub async fn open_follow_stream(
     timeout: Duration,
 ) -> Result<BoxStream<'static, FollowItem>, PeerError> {
     let mut client = client(channel);
-    let open = client.follow(pb::FollowRequest { cluster_id: cluster.0, after_index: 0, to: voter.0 });
+    let open = client.follow(pb::FollowRequest { cluster_id: cluster.0, to: voter.0 });
     let inbound = match tokio::time::timeout(timeout, open).await {
         Ok(answer) => answer?.into_inner(),
         Err(_) => return Err(PeerError::Unreachable("the stream wasn't opened in time".into())),
@@ -128,10 +128,6 @@ impl Reader {
                 if !b.voters_as_before {
                     self.nodes = b.voters.into_iter().map(|v| (NodeId(v.node), v.address)).collect();
                     self.groups = groups_from_wire(&b.groups);
-                    if self.groups.is_empty() {
-                        // The voter runs the first release, where all named nodes vote.
-                        self.groups = vec![self.nodes.iter().map(|(node, _)| *node).collect()];
-                    }
                 }
                 Some(FollowItem::Beat {
                     leader: (b.leader != 0).then_some(NodeId(b.leader)),

@@ -1,7 +1,7 @@
 //! Which process of a node sends a request. A copy of a data directory has the node's id and certificate, but its own
 //! session.
 //!
-//! It is in the header `user-agent`, so that all requests have it. Agents of older releases don't send it.
+//! It is in the header `user-agent`, so that all requests have it.
 
 use cluster_core::ids::{NodeId, SessionId};
 use tonic::Request;

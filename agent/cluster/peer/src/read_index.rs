@@ -55,7 +55,6 @@ pub async fn ask(
     Ok(from_wire(leader, answer))
 }
 
-/// An older leader sends no ids.
 fn with_ids(notes: Vec<String>, ids: Vec<String>) -> Vec<Text> {
     let mut ids = ids.into_iter();
     notes.into_iter().map(|note| Text::from_encoded(note, ids.next().unwrap_or_default())).collect()

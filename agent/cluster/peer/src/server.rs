@@ -78,9 +78,8 @@ pub trait PeerHandler: Send + Sync + 'static {
     fn image(&self, cluster: ClusterId, wanted: WantedImage) -> BoxFuture<'_, Result<Archive, Refused>>;
     /// The keys for secrets, for the member `from`.
     fn secret_keys(&self, cluster: ClusterId, from: NodeId) -> Result<String, Refused>;
-    /// Refuses a request for another node, which may have had this agent's address before. `to` is 0 in requests of
-    /// older agents, which are accepted.
-    fn check_request_recipient(&self, to: NodeId) -> Result<(), Refused>;
+    /// Refuses a request for another node, which may have had this agent's address before.
+    fn check_recipient(&self, to: NodeId) -> Result<(), Refused>;
     fn meet(&self, meeting: DiscoveryMessage) -> BoxFuture<'_, Result<DiscoveryMessage, Refused>>;
     /// Returns once the change is durable.
     fn pledge(
@@ -115,7 +114,7 @@ pub trait PeerHandler: Send + Sync + 'static {
         cluster: ClusterId,
         epoch: LeaseEpoch,
         at: LogId,
-        config: Option<LogId>,
+        config: LogId,
     ) -> Result<(NodeId, Option<Duration>), Refused>;
     fn raft(
         &self,
@@ -277,14 +276,11 @@ impl<H: PeerHandler> pb::peer_service_server::PeerService for Peer<H> {
         request: Request<pb::PromiseRequest>,
     ) -> Result<Response<pb::PromiseResponse>, Status> {
         let r = request.into_inner();
-        self.handler.check_request_recipient(NodeId(r.to))?;
+        self.handler.check_recipient(NodeId(r.to))?;
         let at = LogId { term: r.revoked_term, index: r.revoked_index };
-        let (voter, remaining) = {
-            // A leader of the first release doesn't name its voters. They don't change in its clusters.
-            let config = LogId { term: r.config_term, index: r.config_index };
-            let config = (config != LogId::default()).then_some(config);
-            self.handler.promise(ClusterId(r.cluster_id), LeaseEpoch(r.epoch), at, config)?
-        };
+        let config = LogId { term: r.config_term, index: r.config_index };
+        let (voter, remaining) =
+            self.handler.promise(ClusterId(r.cluster_id), LeaseEpoch(r.epoch), at, config)?;
         // Rounded up, as the leader must not wait for less than the remaining time.
         let remaining_us =
             remaining.map_or(0, |d| u64::try_from(d.as_nanos().div_ceil(1_000)).unwrap_or(u64::MAX));
@@ -336,7 +332,7 @@ impl<H: PeerHandler> pb::peer_service_server::PeerService for Peer<H> {
         request: Request<pb::ReadIndexRequest>,
     ) -> Result<Response<pb::ReadIndexResponse>, Status> {
         let r = request.into_inner();
-        self.handler.check_request_recipient(NodeId(r.to))?;
+        self.handler.check_recipient(NodeId(r.to))?;
         let answer = self.handler.read_index(ClusterId(r.cluster_id), r.known_report).await?;
         Ok(Response::new(read_index::to_wire(answer)))
     }
@@ -348,7 +344,7 @@ impl<H: PeerHandler> pb::peer_service_server::PeerService for Peer<H> {
         request: Request<pb::FollowRequest>,
     ) -> Result<Response<Self::FollowStream>, Status> {
         let r = request.into_inner();
-        self.handler.check_request_recipient(NodeId(r.to))?;
+        self.handler.check_recipient(NodeId(r.to))?;
         let items = self.handler.follow(ClusterId(r.cluster_id))?;
         let mut writer = following::Writer::default();
         let messages =
@@ -375,7 +371,7 @@ impl<H: PeerHandler> pb::peer_service_server::PeerService for Peer<H> {
     async fn help(&self, request: Request<pb::HelpRequest>) -> Result<Response<pb::HelpResponse>, Status> {
         let sender = Sender::of(&request);
         let r = request.into_inner();
-        self.handler.check_request_recipient(NodeId(r.to))?;
+        self.handler.check_recipient(NodeId(r.to))?;
         self.handler.check_sender(&sender, NodeId(r.from))?;
         let asked = self.handler.help(ClusterId(r.cluster_id), NodeId(r.from), NodeId(r.subject));
         let opinion = Some(opinion_to_wire(&asked.await?));
@@ -388,7 +384,7 @@ impl<H: PeerHandler> pb::peer_service_server::PeerService for Peer<H> {
     ) -> Result<Response<pb::ReportResponse>, Status> {
         let sender = Sender::of(&request);
         let r = request.into_inner();
-        self.handler.check_request_recipient(NodeId(r.to))?;
+        self.handler.check_recipient(NodeId(r.to))?;
         self.handler.check_sender(&sender, NodeId(r.from))?;
         let sent = r.report.map(report_from_wire).transpose();
         let sent = sent.map_err(|unknown| Status::invalid_argument(unknown.to_string()))?;
@@ -400,7 +396,7 @@ impl<H: PeerHandler> pb::peer_service_server::PeerService for Peer<H> {
     async fn poll(&self, request: Request<pb::PollRequest>) -> Result<Response<pb::PollResponse>, Status> {
         let sender = Sender::of(&request);
         let r = request.into_inner();
-        self.handler.check_request_recipient(NodeId(r.to))?;
+        self.handler.check_recipient(NodeId(r.to))?;
         self.handler.check_sender(&sender, NodeId(r.from))?;
         let asked = self.handler.poll(ClusterId(r.cluster_id), NodeId(r.from), NodeId(r.subject));
         Ok(Response::new(pb::PollResponse { hears: asked.await? }))
@@ -433,7 +429,7 @@ impl<H: PeerHandler> pb::peer_service_server::PeerService for Peer<H> {
         request: Request<pb::RecordingRequest>,
     ) -> Result<Response<pb::RecordingResponse>, Status> {
         let r = request.into_inner();
-        self.handler.check_request_recipient(NodeId(r.to))?;
+        self.handler.check_recipient(NodeId(r.to))?;
         let frames = self.handler.recording(ClusterId(r.cluster_id), NodeId(r.subject))?;
         Ok(Response::new(pb::RecordingResponse { frames: frames.iter().map(frame_to_wire).collect() }))
     }
@@ -444,7 +440,7 @@ impl<H: PeerHandler> pb::peer_service_server::PeerService for Peer<H> {
     ) -> Result<Response<pb::ObserveResponse>, Status> {
         let sender = Sender::of(&request);
         let r = request.into_inner();
-        self.handler.check_request_recipient(NodeId(r.to))?;
+        self.handler.check_recipient(NodeId(r.to))?;
         self.handler.check_sender(&sender, NodeId(r.from))?;
         let (cluster, from) = (ClusterId(r.cluster_id), NodeId(r.from));
         self.handler.observe(cluster, from, observation_from_wire(r)).await?;
@@ -453,7 +449,7 @@ impl<H: PeerHandler> pb::peer_service_server::PeerService for Peer<H> {
 
     async fn probe(&self, request: Request<pb::ProbeRequest>) -> Result<Response<pb::ProbeResponse>, Status> {
         let r = request.into_inner();
-        self.handler.check_request_recipient(NodeId(r.to))?;
+        self.handler.check_recipient(NodeId(r.to))?;
         let within = Duration::from_millis(r.timeout_ms);
         let tried = self.handler.probe(ClusterId(r.cluster_id), r.address, within).await?;
         let took_us = tried.as_ref().map_or(0, |took| u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
@@ -465,7 +461,7 @@ impl<H: PeerHandler> pb::peer_service_server::PeerService for Peer<H> {
         request: Request<pb::ConfirmDrillRequest>,
     ) -> Result<Response<pb::ConfirmDrillResponse>, Status> {
         let r = request.into_inner();
-        self.handler.check_request_recipient(NodeId(r.to))?;
+        self.handler.check_recipient(NodeId(r.to))?;
         let (cluster, drill) = (ClusterId(r.cluster_id), r.drill);
         let action = drill_action(r).ok_or_else(|| Status::invalid_argument("unknown action"))?;
         let active = self.handler.confirm_drill(cluster, drill, action)?;
@@ -477,7 +473,7 @@ impl<H: PeerHandler> pb::peer_service_server::PeerService for Peer<H> {
         request: Request<pb::BeginFaultRequest>,
     ) -> Result<Response<pb::BeginFaultResponse>, Status> {
         let r = request.into_inner();
-        self.handler.check_request_recipient(NodeId(r.to))?;
+        self.handler.check_recipient(NodeId(r.to))?;
         let order = FaultOrder {
             drill: r.drill,
             drain: r.drain,
@@ -522,7 +518,7 @@ impl<H: PeerHandler> pb::peer_service_server::PeerService for Peer<H> {
     ) -> Result<Response<pb::GetAuthorityResponse>, Status> {
         let sender = Sender::of(&request);
         let r = request.into_inner();
-        self.handler.check_request_recipient(NodeId(r.to))?;
+        self.handler.check_recipient(NodeId(r.to))?;
         self.handler.check_sender(&sender, NodeId(r.from))?;
         let authority = self.handler.authority_key(ClusterId(r.cluster_id), NodeId(r.from))?;
         Ok(Response::new(pb::GetAuthorityResponse { authority }))
@@ -534,7 +530,7 @@ impl<H: PeerHandler> pb::peer_service_server::PeerService for Peer<H> {
     ) -> Result<Response<pb::GetSetupsResponse>, Status> {
         let sender = Sender::of(&request);
         let pb::GetSetupsRequest { cluster_id, from, to, known } = request.into_inner();
-        self.handler.check_request_recipient(NodeId(to))?;
+        self.handler.check_recipient(NodeId(to))?;
         self.handler.check_sender(&sender, NodeId(from))?;
         let changed = self.handler.setups(ClusterId(cluster_id))?.changed_since(known);
         Ok(Response::new(pb::GetSetupsResponse { changed }))
@@ -548,7 +544,7 @@ impl<H: PeerHandler> pb::peer_service_server::PeerService for Peer<H> {
     ) -> Result<Response<Self::GetImageStream>, Status> {
         let sender = Sender::of(&request);
         let pb::GetImageRequest { cluster_id, from, to, workload, id } = request.into_inner();
-        self.handler.check_request_recipient(NodeId(to))?;
+        self.handler.check_recipient(NodeId(to))?;
         self.handler.check_sender(&sender, NodeId(from))?;
         let archive = self.handler.image(ClusterId(cluster_id), WantedImage { workload, id }).await?;
         Ok(Response::new(Box::pin(images::to_wire(archive))))
@@ -559,7 +555,7 @@ impl<H: PeerHandler> pb::peer_service_server::PeerService for Peer<H> {
         request: Request<pb::GetSecretKeysRequest>,
     ) -> Result<Response<pb::GetSecretKeysResponse>, Status> {
         let pb::GetSecretKeysRequest { cluster_id, from, to } = *request.get_ref();
-        self.handler.check_request_recipient(NodeId(to))?;
+        self.handler.check_recipient(NodeId(to))?;
         self.handler.check_sender(&Sender::of(&request), NodeId(from))?;
         let keys = self.handler.secret_keys(ClusterId(cluster_id), NodeId(from))?;
         Ok(Response::new(pb::GetSecretKeysResponse { keys }))

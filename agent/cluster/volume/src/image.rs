@@ -6,8 +6,7 @@
 //! | 1 MiB | a stamp of 32 bytes for each region that the largest image has |
 //! | 8 MiB | the ext4 file system, in whole regions |
 //!
-//! A label ends with the age of the data and the name of an undo log. Release 0.3 ignores both, and clears them with its first
-//! order, before it writes any block.
+//! A label ends with the age of the data and the name of an undo log. Both are zero in an image of release 0.3.
 
 use crate::{
     buffer::Buffer,

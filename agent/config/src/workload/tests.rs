@@ -409,19 +409,18 @@ fn the_keys_of_a_volume_are_read_and_survive_the_message() {
 }
 
 #[test]
-fn further_directories_need_level_5_and_a_restart() {
+fn further_directories_need_a_restart() {
     let spec = one(&with_data("copies = 3, also = ['/etc/nginx/', '/etc/letsencrypt']"));
     assert_eq!(spec.further_directories(), ["/etc/nginx", "/etc/letsencrypt"]);
-    assert_eq!(spec.needed_level(), 5);
     assert!(one(&with_data("copies = 3")).changes_process(&spec));
     assert_eq!(from_wire(&to_wire(&spec)), Ok(spec));
 }
 
 #[test]
-fn rehearsals_need_a_volume_and_level_5_but_no_restart() {
+fn rehearsals_need_a_volume_but_no_restart() {
     let every = |time: &str| format!("{}rehearse.every = '{time}'", with_data("copies = 3"));
     let spec = one(&every("1d"));
-    assert_eq!((spec.rehearse_every_ms, spec.needed_level()), (Some(86_400_000), 5));
+    assert_eq!(spec.rehearse_every_ms, Some(86_400_000));
     assert!(!one(&with_data("copies = 3")).needs_new_instance(&spec));
     assert_eq!(from_wire(&to_wire(&spec)), Ok(spec));
     assert!(error_text(&every("1s")).contains("rehearse.every"));
@@ -434,7 +433,6 @@ fn ignored_paths_need_level_5_and_no_restart() {
         let plain = one(&with_data(keys));
         let spec = one(&with_data(&format!("{keys}, ignore = ['/var/lib/nginx']")));
         assert_eq!(spec.ignored_paths, ["/var/lib/nginx"]);
-        assert_eq!(spec.needed_level(), 5);
         assert!(!plain.needs_new_instance(&spec) && !spec.changes_process(&plain));
         assert_eq!(from_wire(&to_wire(&spec)), Ok(spec));
     }
@@ -518,7 +516,7 @@ fn a_port_may_name_its_protocols() {
     assert_eq!(container("'53/tcp'"), plain);
     for (port, uses_tcp) in [("'53/udp'", false), ("'53/tcp+udp'", true)] {
         let spec = container(port);
-        assert_eq!((spec.ports["dns"], spec.port_uses("dns", Tcp), spec.needed_level()), (53, uses_tcp, 4));
+        assert_eq!((spec.ports["dns"], spec.port_uses("dns", Tcp)), (53, uses_tcp));
         assert!(
             spec.port_uses("dns", Udp) && plain.needs_new_instance(&spec) && plain.changes_process(&spec)
         );

@@ -11,7 +11,7 @@ const COMPRESSION_LEVEL: u8 = 6;
 const WAY_OUT: &str =
     "store large files with `holdfast secret set`, and declare them as secrets with `external: true`";
 
-/// Release 0.3 reads no compressed project, so only one with `as_compose` may be large.
+/// Only a project with `as_compose` may be large, because the ledger takes no large secret for another one.
 pub fn pack(encoded: Vec<u8>, as_compose: bool) -> Result<Vec<u8>, String> {
     let too_large = |bytes: usize, how: &str, limit: usize| {
         format!("the project has {} KiB {how}, and may have {} KiB", bytes.div_ceil(1 << 10), limit >> 10)
@@ -21,7 +21,7 @@ pub fn pack(encoded: Vec<u8>, as_compose: bool) -> Result<Vec<u8>, String> {
     }
     if !as_compose {
         let why = too_large(encoded.len(), "with its confidential files", SECRET_BYTES);
-        return Err(format!("{why}; for more, upgrade all hosts, and add --as-compose"));
+        return Err(format!("{why}; for more, add --as-compose"));
     }
     if encoded.len() > PROJECT_BYTES {
         return Err(format!(

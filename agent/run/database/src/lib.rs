@@ -62,7 +62,7 @@ fn run(command: &str) -> Result<(), Box<dyn std::error::Error>> {
     match command {
         protocol::COMMAND => {}
         protocol::ADOPTION_COMMAND => return Ok(postgresql::adoption::steps::main(&settings)?),
-        _ => return Ok(postgresql::snapshot::run(&settings, command)?),
+        _ => return Ok(postgresql::snapshot::stream(&settings)?),
     }
     // SAFETY: the handler only stores a flag.
     unsafe { libc::signal(libc::SIGTERM, ask_to_stop as *const () as libc::sighandler_t) };

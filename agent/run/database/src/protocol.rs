@@ -18,10 +18,6 @@ use std::{
 pub const COMMAND: &str = "database-server";
 /// Prints a snapshot of the database as a tar archive.
 pub const STREAM_COMMAND: &str = "database-stream";
-/// The hooks of a snapshot before feature level 4: one copies the database into `Settings::snapshot_dir`, and one removes
-/// the copy.
-pub const COPY_COMMAND: &str = "database-copy";
-pub const DROP_COMMAND: &str = "database-drop-copy";
 /// Beside `Settings::snapshot_dir`: where the agent puts a snapshot that is to be restored.
 pub const DOWNLOAD: &str = "download";
 /// The user who owns the files in `DOWNLOAD`.

@@ -1,17 +1,15 @@
 //! Reads the files that guards and keepers of earlier releases have left in the guards' directory.
 
 use crate::state::Phase;
-use cluster_core::text::{Text, legacy};
+use cluster_core::text::Text;
 use serde_json::Value;
 
 /// Adds what the state `file` of an instance that has ended has in an older form.
 pub fn complete_end(phase: &mut Phase, file: &[u8]) {
-    let Phase::Ended { outcome, last_lines, reason: None, .. } = phase else { return };
+    let Phase::Ended { last_lines, reason: None, .. } = phase else { return };
     if last_lines.is_empty() {
         last_lines.extend(single_last_line(file));
     }
-    // A file without `reason` has no ids for the guard's own texts.
-    outcome.reason_mut().into_iter().chain(last_lines.last_mut()).for_each(legacy::identify_guard_text);
 }
 
 fn single_last_line(file: &[u8]) -> Option<Text> {

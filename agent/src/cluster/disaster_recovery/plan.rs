@@ -3,7 +3,7 @@
 
 use cluster_core::{
     ids::{ClusterId, LogId, NodeId, RequestId},
-    ledger::{Body, Caller, Command, Death, Feature, Ledger, NodeState},
+    ledger::{Body, Caller, Command, Death, Ledger, NodeState},
     text::catalogue::evidence,
     time::WallTime,
 };
@@ -146,16 +146,16 @@ fn entry(ledger: &Ledger, me: NodeId, cluster: ClusterId, lead: &Lead, at: LogId
         observers: vec![me],
         evidence: vec![evidence::SILENT_AT_RECOVERY.text()],
     });
-    let lost_minority = lead.lost_minority && ledger.has(Feature::LongLease);
+    let lost_minority = lead.lost_minority;
     let body =
         Body::Recovered { cluster, node: me, lost: lost.collect(), off: lead.off.clone(), lost_minority };
     tracing::warn!(index = at.index, "the log continues with this node as the only voter");
     codec::encode_command(&Command {
-        level: ledger.next_level().max(body.needed_level()),
+        level: ledger.next_level(),
         actor: lead.actor.clone(),
         request: RequestId(0),
         proposed_at: clock::wall().max(ledger.clock),
-        caller: lead.caller.clone().filter(|_| ledger.has(Feature::FullAuditTrail)),
+        caller: lead.caller.clone(),
         content: 0,
         body,
     })

@@ -6,7 +6,7 @@ use cluster_core::{
     database::volume::Volume,
     ids::NodeId,
     lease::{Groups, is_enough, is_majority},
-    ledger::{Feature, Kind, Mark, NodeState, Workload},
+    ledger::{Kind, Mark, NodeState, Workload},
     time::WallTime,
 };
 use futures::{StreamExt as _, stream};
@@ -179,9 +179,7 @@ pub async fn survey(recovery: &QuorumRecovery, step: RecoveryStep) -> Result<Sur
     let logged = recovery.consensus.status().last_log.unwrap_or_default();
     let from_copy = logged < recovery.replica.read(|ledger| ledger.applied);
     let answers = |voter| members.iter().any(|member| member.node == voter && member.state.is_some());
-    let has_long_lease = recovery.replica.read(|ledger| ledger.has(Feature::LongLease));
-    let lost_minority =
-        has_long_lease && !from_copy && is_enough(&recovery.live.borrow().voter_groups, answers);
+    let lost_minority = !from_copy && is_enough(&recovery.live.borrow().voter_groups, answers);
     Ok(Survey { members, leaderless_since, from_copy, lost_minority })
 }
 

@@ -4,7 +4,6 @@ use cluster_core::{
     text::{Text, ToText as _, catalogue::profiles},
     timing::Timing,
 };
-use holdfast_guard::page::PageReader;
 use holdfast_process::Kill;
 use holdfast_workload::supervisor::Supervisor;
 use std::{io, path::Path, process::Command, time::Duration};
@@ -12,20 +11,9 @@ use std::{io, path::Path, process::Command, time::Duration};
 /// The time limit of `holdfast agent --check`.
 const CHECK_WITHIN: Duration = Duration::from_secs(20);
 
-/// Checks the keeper, which writes `page`, and the guards.
-pub async fn lease_can_change(
-    supervisor: &Supervisor,
-    page: &PageReader,
-    target: &Timing,
-) -> Result<(), Text> {
+pub async fn guards_can_change(supervisor: &Supervisor, target: &Timing) -> Result<(), Text> {
     let obstacle = supervisor.obstacle_to(target).await;
-    if let Some(obstacle) = obstacle.map_err(|error| profiles::GUARDS_UNKNOWN.with(&[&error]))? {
-        return Err(obstacle);
-    }
-    if page.length().is_none() {
-        return Err(profiles::OLD_KEEPER.text());
-    }
-    Ok(())
+    obstacle.map_err(|error| profiles::GUARDS_UNKNOWN.with(&[&error]))?.map_or(Ok(()), Err)
 }
 
 /// Checks the installed program and the agent's settings. Both may have changed since this agent started.

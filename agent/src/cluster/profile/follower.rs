@@ -11,7 +11,7 @@ use cluster_core::{
 };
 use holdfast_common::clock;
 use holdfast_guard::page::PageReader;
-use holdfast_node::{LocalNode, raft::ReadError};
+use holdfast_node::LocalNode;
 use holdfast_workload::supervisor::Supervisor;
 use std::{sync::Arc, time::Duration};
 use tokio::{
@@ -23,8 +23,7 @@ use tokio::{
 const POLL_EVERY: Duration = Duration::from_millis(100);
 /// The pause after a restart was found to be impossible.
 const RESTART_AGAIN: Duration = Duration::from_secs(5);
-/// How long an obstacle must last before the change is refused. Guards that are just starting have no state file, and
-/// those of an older build are replaced in the first seconds after an upgrade.
+/// How long an obstacle must last before the change is refused. Guards that are just starting have no state file.
 const REFUSE_AFTER: Duration = Duration::from_secs(5);
 /// A deadline page that is missing for this long is reported in the log.
 const PAGE_WITHIN: Duration = Duration::from_secs(5);
@@ -90,7 +89,7 @@ impl Follower {
         let page = self.page().await?;
         if stage == Stage::Check {
             let target = self.local.read(|ledger| ledger.wanted_profile().and_then(Timing::named))?;
-            if let Err(reason) = self.check(&page, &target).await {
+            if let Err(reason) = self.check(&target).await {
                 return Some(Step::Refused { round, node, reason });
             }
         }
@@ -117,12 +116,12 @@ impl Follower {
         }
     }
 
-    async fn check(&self, page: &PageReader, target: &Timing) -> Result<(), Text> {
+    async fn check(&self, target: &Timing) -> Result<(), Text> {
         if self.dev {
             return Err(profiles::DEVELOPMENT.text());
         }
         let began = Instant::now();
-        while let Err(obstacle) = checks::lease_can_change(&self.supervisor, page, target).await {
+        while let Err(obstacle) = checks::guards_can_change(&self.supervisor, target).await {
             if began.elapsed() >= REFUSE_AFTER {
                 return Err(obstacle);
             }
@@ -156,10 +155,9 @@ impl Follower {
         Ok(true)
     }
 
-    /// An outdated copy of the ledger may have a former profile. Under an older leader, the profile has never changed.
+    /// An outdated copy of the ledger may have a former profile.
     async fn is_restart_confirmed(&self) -> bool {
-        let is_current = matches!(self.local.raft.confirm_read().await, Ok(_) | Err(ReadError::OlderLeader));
-        is_current && self.duty() == Some(Duty::Restart)
+        self.local.raft.confirm_read().await.is_ok() && self.duty() == Some(Duty::Restart)
     }
 
     /// Spares the cluster the time without a leader.

@@ -7,7 +7,7 @@ use crate::{enrolment::Enrolment, signer::trusted};
 use cluster_core::{
     database::Database,
     ids::NodeId,
-    ledger::{Feature, Ledger, replication_name},
+    ledger::{Ledger, replication_name},
     text::Text,
 };
 use holdfast_certificates::{
@@ -82,8 +82,7 @@ impl Keeper {
     fn wanted(&self) -> Wanted {
         let local = &self.enrolment.local;
         local.read(|ledger| {
-            // An older leader would take the request for one of the node itself.
-            let databases = Database::all(ledger).filter(|_| ledger.has(Feature::DatabaseUpgrades));
+            let databases = Database::all(ledger);
             let named = |database: Database<'_>| {
                 Some((
                     database.name().to_owned(),

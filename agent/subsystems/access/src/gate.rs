@@ -267,10 +267,7 @@ impl AccessGate {
         let text = |key: &str| headers.get(key).and_then(|value| str::from_utf8(value.as_bytes()).ok());
         let Some(actor) = text(ACTOR_METADATA).filter(|_| may_forward) else { return };
         sender.name = clip(actor);
-        // Agents of the first release forward no role. They accept everything themselves.
-        if let Some(role) = text(ROLE_METADATA) {
-            sender.role = AccessRole::named(role);
-        }
+        sender.role = text(ROLE_METADATA).and_then(AccessRole::named);
         sender.is_certified = text(CERTIFIED_METADATA).is_some();
         sender.token = text(TOKEN_METADATA).map(clip);
         if let Some(address) = text(ADDRESS_METADATA) {

@@ -89,7 +89,8 @@ fn a_certificate_counts_no_longer_than_it_is_valid() {
         (managed("anna", Subject::Client(AccessRole::Admin)), managed("n2", Subject::Node(NodeId(2))));
     assert!(ask(&gate, &expired(&anna), STATUS, &[]).unwrap_err().message().contains("has expired"));
     assert_eq!(allowed(&gate, &expired(&n2)), [FOLLOW], "an agent goes on until its connection is closed");
-    assert!(ask(&gate, &expired(&n2), APPLY, &[(ACTOR_METADATA, "anna")]).is_ok(), "and forwards requests");
+    let forwarded = [(ACTOR_METADATA, "anna"), (ROLE_METADATA, "admin")];
+    assert!(ask(&gate, &expired(&n2), APPLY, &forwarded).is_ok(), "and forwards requests");
     assert_eq!(allowed(&gate, &expired(&foreign("anna"))), [FOLLOW]);
 }
 
@@ -187,7 +188,12 @@ fn a_token_gives_its_role_and_only_agents_name_other_senders() {
         ask(&gate, &agent, APPLY, &forwarded).is_err(),
         "the agent that anna asked has no higher role for her"
     );
-    assert_eq!(&*ask(&gate, &agent, STATUS, &[(ACTOR_METADATA, "张三")]).unwrap().name, "张三");
+    let named = [(ACTOR_METADATA, "张三"), (ROLE_METADATA, "viewer")];
+    assert_eq!(&*ask(&gate, &agent, STATUS, &named).unwrap().name, "张三");
+    assert!(
+        ask(&gate, &agent, STATUS, &named[..1]).is_err(),
+        "a forwarded request doesn't get the agent's role"
+    );
     let person = managed("otto", Subject::Client(AccessRole::Viewer));
     let claims = [(ACTOR_METADATA, "anna"), (ROLE_METADATA, "admin")];
     assert_eq!(&*ask(&gate, &person, STATUS, &claims).unwrap().name, "otto");

@@ -178,7 +178,6 @@ impl Task {
         Ok(())
     }
 
-    /// An agent of an older release refuses the list.
     fn send(&self, to: NodeId, list: Arc<ConnectionList>, attempts: u32) {
         let live = self.local.live.borrow().clone();
         // A long list must not delay heartbeats.

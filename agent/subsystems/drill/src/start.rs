@@ -238,10 +238,8 @@ fn cannot_take_part(local: &LocalNode, node: NodeId, error: &PeerError) -> Start
     StartError::Node { node: local.read(|ledger| ledger.node_name(node)), cause: describe(error) }
 }
 
-/// Agents of older versions refuse the call without a reason.
 fn describe(error: &PeerError) -> String {
     match error {
-        PeerError::Refused(why) if why.is_empty() => "its agent has an older version; upgrade it".to_owned(),
         PeerError::Refused(why) | PeerError::Busy(why) => why.to_string(),
         other => other.to_string(),
     }

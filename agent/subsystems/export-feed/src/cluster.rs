@@ -6,7 +6,7 @@
 use crate::{Parts, records};
 use cluster_core::{
     ids::RequestId,
-    ledger::{Body, Event, Feature, Ledger, Reply},
+    ledger::{Body, Event, Ledger, Reply},
     time::WallTime,
 };
 use holdfast_common::clock;
@@ -92,10 +92,6 @@ impl ClusterSource {
         }
         let Self { export, parts, progress, counters, .. } = self;
         parts.replica.read(|ledger| {
-            // Until all nodes know level 2, the numbers of events change when old ones are forgotten.
-            if !ledger.may_use(Feature::StableEventNumbers) {
-                return None;
-            }
             let mut position = known.unwrap_or_else(|| begin(ledger, status.term, &export.name, progress));
             let lost = ledger.forgotten_events.saturating_sub(position.next);
             if lost > 0 {
@@ -208,7 +204,6 @@ async fn write(parts: &Parts, next: &BTreeMap<String, u64>) -> Result<(), String
     let name = &local.identity.name;
     let actor = format!("node:{name}").into();
     let body = Body::ExportsAdvanced { next: next.clone() };
-    replica.read(|ledger| ledger.check_writable(&body)).map_err(|why| why.to_string())?;
     let command = Replica::command_at(replica, WallTime::default(), actor, RequestId(0), body);
     let (_, reply) = consensus.propose(command).await.map_err(|error| error.to_string())?;
     match codec::decode_reply(&reply) {

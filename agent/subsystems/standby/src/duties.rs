@@ -4,7 +4,7 @@ use crate::files::Managed;
 use cluster_core::{
     database::{Database, volume::Volume},
     ids::{InstanceId, NodeId},
-    ledger::{self, Feature, InstanceState, Kind, Ledger, NodeState, Placement, Workload, WorkloadSpec},
+    ledger::{self, InstanceState, Kind, Ledger, NodeState, Placement, Workload, WorkloadSpec},
     recovery::places::fulfils,
     time::WallTime,
 };
@@ -57,7 +57,7 @@ impl Duties {
     pub fn next(ledger: &Ledger, identity: &Identity, position: &mut usize) -> Option<Self> {
         let me = identity.node;
         let node = ledger.nodes.get(&me).filter(|node| node.session == identity.session)?;
-        if !ledger.has(Feature::HostObservations) || node.profile.role != ledger::Role::Member {
+        if node.profile.role != ledger::Role::Member {
             return None;
         }
         let all: Vec<&Workload> = ledger.listed_workloads().map(|(_, workload)| workload).collect();

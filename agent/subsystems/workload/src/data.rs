@@ -41,6 +41,7 @@ pub fn settings(
     let data = spec.storage.snapshots()?;
     let backup = &data.backup;
     let slot = workload.slots.get(&index);
+    let volume = Volume::of_service(ledger, &spec.name);
     Some(Settings {
         index,
         generation,
@@ -54,8 +55,8 @@ pub fn settings(
         numeric_owners: spec.driver.capabilities().uses_containers,
         env: spec.exec.env.clone(),
         is_volume: spec.storage.has_volume(),
-        is_unproven: Volume::of_service(ledger, &spec.name)
-            .is_some_and(|volume| volume.copies.roles.is_unproven),
+        is_unproven: volume.is_some_and(|volume| volume.copies.roles.is_unproven),
+        has_served: volume.is_some_and(|volume| volume.has_served()),
 
         former_stores: slot.map(|slot| former_stores(slot, &backup.to)).unwrap_or_default(),
 

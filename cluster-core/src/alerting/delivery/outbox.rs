@@ -97,7 +97,6 @@ impl Outbox {
             return;
         };
         let channel = flight.channel.clone();
-        let outcome = outcome.for_level(ledger.next_level());
         if let SendOutcome::Failed { after_ms, .. } | SendOutcome::Partial { after_ms, .. } = &outcome {
             let before = ledger.paces.get(&channel).map_or(0, |pace| pace.failed_in_a_row);
             self.try_at.insert(channel.clone(), now + backoff(before.saturating_add(1), dice));

@@ -5,7 +5,7 @@
 use super::{Draft, Evaluation};
 use crate::{
     ids::NodeId,
-    ledger::{Alert, Feature, Severity},
+    ledger::{Alert, Severity},
     limits::SENTENCE_BYTES,
     protection::{State, Survey, messages::gaps},
     recovery::{Heard, RecoveryView},
@@ -55,7 +55,7 @@ impl Risks {
         let ledger = view.ledger;
         // A new leader has more urgent work.
         let is_due = now.since(*self.assessed_at.get_or_insert(now)) >= ASSESS_EVERY;
-        if !is_due || !ledger.has(Feature::RiskAlerts) {
+        if !is_due {
             return;
         }
         self.assessed_at = Some(now);

@@ -289,12 +289,6 @@ fn a_rule_over_everything_leaves_room_for_the_built_in_alerts() {
 }
 
 #[test]
-fn labels_of_metrics_need_level_3() {
-    let level = |condition| config(vec![rule("R", Over::Workloads, condition, 0)]).needed_level();
-    assert_eq!((level("metric('a') > 1"), level("metric('a', b='c') > 1")), (1, 3));
-}
-
-#[test]
 fn rules_that_cannot_fire_are_named() {
     use rule_check::{Absence, Absences, RuleCheck};
     let mut play = play(Vec::new());

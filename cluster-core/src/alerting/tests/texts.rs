@@ -2,7 +2,7 @@
 
 use super::super::*;
 use crate::{
-    ledger::{AgentState, Phase, SavedContent},
+    ledger::{AgentState, Phase},
     recovery::harness::{Play, singleton},
     text::{Part, Text, catalogue::alerts},
 };
@@ -20,36 +20,11 @@ fn agent_was_down() -> Play {
 }
 
 #[test]
-fn built_in_alerts_have_ids_from_level_3_on() {
-    let mut play = agent_was_down();
+fn built_in_alerts_have_ids() {
+    let play = agent_was_down();
     let alert = play.ledger.alerts.values().next().expect("an alert").clone();
     assert!(matches!(alert.summary.parts(), Some(Part::Template(id, _)) if id == alerts::AGENT_STALLED.id));
     assert!(alert.description.has_ids() && alert.resolution.has_ids());
-
-    let Alert { name, severity, dedup_key, failure, labels, summary, description, resolution, .. } = alert;
-    let mut diagnosis = Box::new(ledger::Diagnosis::unknown());
-    diagnosis.recommended = summary.clone();
-    let bodies = [
-        Body::AlertEnded { dedup_key: dedup_key.clone(), summary: resolution },
-        Body::AlertRaised { name, severity, dedup_key, failure, labels, summary, description },
-        Body::FailureDiagnosed { failure: crate::ids::FailureId(1), diagnosis },
-    ];
-    for body in &bodies {
-        assert_eq!(play.ledger.with_storable_texts(body.clone()).needed_level(), 3);
-    }
-    play.ledger.level = 2;
-    let levels = bodies.map(|body| play.ledger.with_storable_texts(body).needed_level());
-    assert_eq!(levels, [1, 1, 2]);
-}
-
-#[test]
-fn a_restore_at_level_2_has_no_ids() {
-    let alerts = agent_was_down().ledger.alerts.iter().map(|(id, alert)| (*id, alert.clone())).collect();
-    let mut content = SavedContent { alerts, ..SavedContent::default() };
-    content.reduce_to_level_2();
-    let alert = content.alerts.values().next().expect("an alert");
-    assert!(!alert.summary.has_ids() && !alert.description.has_ids() && !alert.resolution.has_ids());
-    assert_eq!(alert.resolution, "n3's agent is up again");
 }
 
 #[test]

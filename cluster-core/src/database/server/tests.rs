@@ -162,6 +162,7 @@ fn lead(generation: u64, epoch: LeaseEpoch) -> Duty {
 fn follow(loss: Loss) -> Duty {
     let forks = vec![Fork { generation: Generation(5), position: 100, loss }];
     Duty::Follow(Source {
+        admission: Admission::Only(CopyId(1)),
         generation: Generation(8),
         system: 1,
         address: String::new(),
@@ -170,7 +171,6 @@ fn follow(loss: Loss) -> Duty {
         forks,
         rebuild: 0,
         tls: Default::default(),
-        admission: Default::default(),
     })
 }
 

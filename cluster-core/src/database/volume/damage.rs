@@ -7,7 +7,7 @@ use super::Volume;
 use crate::{
     database::steps::Step,
     ids::NodeId,
-    ledger::{Feature, RoleChange},
+    ledger::RoleChange,
     text::{Text, catalogue::volumes},
 };
 use core::time::Duration;
@@ -66,7 +66,7 @@ impl Volume<'_> {
 
     pub(super) fn routine_comparison(&self) -> Option<Step> {
         let (copies, roles) = (&self.copies, self.copies.roles);
-        let (primary, _) = copies.leading().filter(|_| copies.ledger.has(Feature::DamagedCopies))?;
+        let (primary, _) = copies.leading()?;
         let report = self.report_of_primary().filter(|report| report.usage.is_some())?;
         let finished =
             report.verification.as_ref().filter(|last| last.percent == 100).map_or(0, |last| last.order);

@@ -30,7 +30,7 @@ impl<'l> Volume<'l> {
         self.service().and_then(last_node_of).is_none_or(|last| last == node)
     }
 
-    /// Set if this copy's server was started by a release that would ignore `data.also`.
+    /// Set for a report of release 0.3, which stored logs may have.
     pub(crate) fn why_server_lacks_directories(&self, node: NodeId) -> Option<Text> {
         self.report_of(node).filter(|report| report.also.is_none())?;
         Some(volumes::SERVER_TOO_OLD.with(&[&self.service_name, &self.copies.ledger.node_name(node)]))
@@ -42,7 +42,6 @@ impl<'l> Volume<'l> {
             return None;
         }
         let host = self.copies.ledger.node_name(primary);
-        let copying = || volumes::COPYING_DIRECTORIES.with(&[&self.service_name, &host]);
-        Some(self.why_server_lacks_directories(primary).unwrap_or_else(copying))
+        Some(volumes::COPYING_DIRECTORIES.with(&[&self.service_name, &host]))
     }
 }

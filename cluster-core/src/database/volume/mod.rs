@@ -25,7 +25,8 @@ use super::{
 use crate::{
     ids::NodeId,
     ledger::{
-        Ledger, Lineage, ProgramId, Slot, VolumeReport, VolumeSpec, Workload, service_of_volume, volume_name,
+        Feature, Ledger, Lineage, ProgramId, Slot, VolumeReport, VolumeSpec, Workload, service_of_volume,
+        volume_name,
     },
 };
 
@@ -74,6 +75,26 @@ impl<'l> Volume<'l> {
     #[must_use]
     pub const fn is_adopted(&self) -> bool {
         self.copies.roles.system.is_some()
+    }
+
+    /// Whether the service has run on the volume. From then on, only an order restores a snapshot into it.
+    #[must_use]
+    pub fn has_served(&self) -> bool {
+        if self.copies.ledger.has(Feature::ServedVolumes) {
+            self.copies.roles.volume.has_served
+        } else {
+            self.shows_use()
+        }
+    }
+
+    /// What a ledger below level 6 knows of that: an instance has started, or has tried to write a snapshot.
+    pub(crate) fn shows_use(&self) -> bool {
+        let has_run = |slot: &Slot| {
+            slot.placement.as_ref().is_some_and(|placement| placement.started_at.is_some())
+                || slot.backup.as_ref().is_some_and(|backup| backup.tried_at.is_some())
+        };
+        // The slot has `data` as long as the service runs with its plain directory.
+        self.is_adopted() && self.service_slot().is_some_and(|slot| slot.data.is_none() && has_run(slot))
     }
 
     #[must_use]

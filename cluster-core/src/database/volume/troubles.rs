@@ -210,7 +210,7 @@ impl Volume<'_> {
         let service = self.service()?;
         let primary = self.copies.primary().map(|primary| primary.node);
         if let Some(node) = primary.filter(|_| self.changes_directories()) {
-            return self.why_server_lacks_directories(node).or_else(|| Some(self.trouble_of_copy(node)?.1));
+            return Some(self.trouble_of_copy(node)?.1);
         }
         let node = match self.is_adopted() {
             true => primary.filter(|_| !service.spec.storage.has_volume())?,

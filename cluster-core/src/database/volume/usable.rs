@@ -1,7 +1,7 @@
 //! What a copy is worth while it doesn't have the newest writes.
 
 use super::Volume;
-use crate::{database::succession::Held, ids::NodeId, ledger::Feature, time::WallTime};
+use crate::{database::succession::Held, ids::NodeId, time::WallTime};
 
 /// The copies of one primary notice its loss at slightly different times, and have different clocks.
 const ALIKE_WITHIN_MS: u64 = 60_000;
@@ -13,7 +13,7 @@ impl Volume<'_> {
             Some(confirming) => confirming == node,
             None => self.spec.strict && !self.copies.is_reserve(node),
         };
-        self.copies.ledger.has(Feature::UndoLogs) && !is_awaited
+        !is_awaited
     }
 
     /// When this copy last had the newest writes. `None` while it has them, and if it never had any.

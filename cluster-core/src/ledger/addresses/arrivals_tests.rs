@@ -71,21 +71,6 @@ fn the_wait_begins_when_the_lost_owner_was_last_seen() {
 }
 
 #[test]
-fn arrivals_and_clouds_need_level_5() {
-    let script = web();
-    let level = |status| {
-        script.instance_report("web", 0, Report::Addresses { statuses: vec![status] }).needed_level()
-    };
-    let status = AddressStatus { problem: Some(AddressProblem::Unreachable), ..held(pending()) };
-    assert_eq!(status.for_level_3().problem, None);
-    assert_eq!((level(status.for_level_3()), level(status)), (3, 5));
-    let mut spec = routed(singleton("db"));
-    assert_eq!(spec.needed_level(), 3);
-    spec.addresses[0].cloud = Some(CloudSpec::new(CloudProvider::Aws));
-    assert_eq!(spec.needed_level(), 5);
-}
-
-#[test]
 fn after_a_failed_call_the_address_returns_to_where_it_still_leads() {
     let mut script = web();
     script.ok(report(&script.ledger, 0, arrived()));

@@ -117,15 +117,6 @@ pub struct AddressStatus {
     pub arrival: Option<Arrival>,
 }
 
-impl AddressStatus {
-    /// What agents before feature level 5 can read of it.
-    #[must_use]
-    pub fn for_level_3(&self) -> Self {
-        let problem = self.problem.clone().filter(|problem| !problem.needs_level_5());
-        Self { problem, arrival: None, ..*self }
-    }
-}
-
 /// The host that has last reported to hold an address. It is kept after the instance is gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastHolder {
@@ -167,10 +158,6 @@ impl AddressProblem {
     #[must_use]
     pub const fn rules_out_host(&self) -> bool {
         matches!(self, Self::NoSubnet | Self::NoInterface(_) | Self::NoLink(_) | Self::Refused(_))
-    }
-
-    const fn needs_level_5(&self) -> bool {
-        matches!(self, Self::Unreachable | Self::CallSlow(_) | Self::CloudFailed(_))
     }
 
     /// The text that the host has supplied.

@@ -101,7 +101,7 @@ fn an_address_belongs_to_one_workload_and_to_no_node() {
 #[test]
 fn an_address_restarts_nothing_and_a_stop_waits_only_if_that_helps() {
     let (plain, web) = (replicas("web", 3), with_address(replicas("web", 3)));
-    assert!(!plain.needs_new_instance(&web) && !web.is_of_level_2());
+    assert!(!plain.needs_new_instance(&web));
     let waits = [plain.drain_wait(true), web.drain_wait(true), web.drain_wait(false)];
     assert_eq!(waits.map(|wait| wait.as_secs()), [0, 3, 0]);
     assert_eq!(with_address(singleton("db")).drain_wait(true), Duration::ZERO);

@@ -46,14 +46,8 @@ impl AlertingConfig {
     /// The lowest feature level at which agents support the whole configuration.
     #[must_use]
     pub fn needed_level(&self) -> u16 {
-        let of_secrets = self.secret_uses().map(|_| 4);
-        let channels = self.channels.values().filter_map(|channel| channel.traits.as_ref());
-        let newer = self.watchdog.as_ref().is_some_and(|watchdog| watchdog.proxy.is_some())
-            || self.schedules.values().any(|schedule| !schedule.has_only_hours())
-            || self.false_alarms_per_week.is_some();
-        let selects = self.rules.iter().any(|rule| crate::alerting::selector::has_labels(&rule.condition));
-        let least = if selects { 3 } else { 1 + u16::from(newer) };
-        channels.map(|traits| traits.level.max(2)).chain(of_secrets).fold(least, u16::max)
+        let traits = self.channels.values().filter_map(|channel| channel.traits.as_ref());
+        traits.map(|traits| traits.level).fold(crate::ledger::OLDEST_LEVEL, u16::max)
     }
 }
 
@@ -115,33 +109,12 @@ pub struct ChannelTraits {
     pub level: u16,
 }
 
-impl ChannelTraits {
-    /// The traits of the types of the first release, for channels that were stored without them. No other type belongs
-    /// here.
-    fn of_first_release(kind: &str) -> Self {
-        let rate = |messages, per_ms| Rate { messages, per_ms };
-        Self {
-            keyed: ["webhook", "alertmanager", "opsgenie", "victorops", "pagerduty"].contains(&kind),
-            grouped: !["webhook", "file", "console", "exec", "zabbix", "alertmanager"].contains(&kind),
-            links: !["aliyun_sms", "tencent_sms", "twilio", "smpp"].contains(&kind),
-            rates: match kind {
-                "dingtalk" | "wecom" => vec![rate(18, MINUTE_MS)],
-                "feishu" => vec![rate(5, 1_000), rate(100, MINUTE_MS)],
-                _ => Vec::new(),
-            },
-            level: 1,
-        }
-    }
-}
-
 /// At most `messages` attempts in any period of `per_ms`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rate {
     pub messages: u32,
     pub per_ms: u64,
 }
-
-const MINUTE_MS: u64 = 60_000;
 
 impl Channel {
     /// A channel without settings.
@@ -313,16 +286,6 @@ impl Schedule {
     #[must_use]
     pub fn is_combined(&self) -> bool {
         !self.any_of.is_empty() || !self.except.is_empty()
-    }
-
-    /// Whether it only has weekdays and one range of hours, which all feature levels support.
-    #[must_use]
-    pub fn has_only_hours(&self) -> bool {
-        self.more_hours.is_empty()
-            && self.days_of_month.is_empty()
-            && self.months.is_empty()
-            && self.years.is_empty()
-            && !self.is_combined()
     }
 }
 

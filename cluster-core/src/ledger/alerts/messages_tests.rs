@@ -374,9 +374,6 @@ fn a_message_that_some_recipients_refused_for_good_counts_as_sent_and_has_the_re
     let message = script.queue("mail", alert, Firing);
     let reason = "1 of 2 accepted; not b: 550 no such user";
     let some = SendOutcome::SentToSome { reason: reason.into() };
-    assert_eq!(done(1, 1, some.clone()).needed_level(), 2);
-    let failed = SendOutcome::Failed { reason: reason.into(), retry: false, after_ms: None, heard: true };
-    assert_eq!(some.clone().for_level(1), failed);
     script.ok(intended(message, 1));
     script.ok(done(message, 1, some));
     let told = script.notification(alert, "mail", Firing);
@@ -453,15 +450,4 @@ fn a_partly_delivered_end_is_withdrawn_when_the_alert_fires_again() {
     assert!(script.ledger.messages.contains_key(&over));
     script.ok(raised("node:n1"));
     assert!(script.ledger.messages.is_empty());
-}
-
-#[test]
-fn outcomes_with_recipients_are_converted_for_level_1() {
-    let some = partial(&[("a", "")], "b: busy");
-    let failed =
-        |retry, heard| SendOutcome::Failed { reason: "b: busy".into(), retry, after_ms: None, heard };
-    assert_eq!(some.clone().for_level(1), failed(false, true));
-    assert_eq!(partial(&[("a", "550")], "b: busy").for_level(1), failed(true, false));
-    assert_eq!(some.clone().for_level(2), some);
-    assert_eq!(done(1, 1, some).needed_level(), 2);
 }

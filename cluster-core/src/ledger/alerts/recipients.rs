@@ -6,7 +6,7 @@ use super::{
     state::{ChannelState, Message},
 };
 use crate::{
-    ledger::{Feature, Ledger, SendOutcome},
+    ledger::Ledger,
     limits::{CHANNEL_TEXTS_MAX, RECIPIENT_REASON_BYTES, SENTENCE_BYTES, clip},
     text::Text,
 };
@@ -49,23 +49,6 @@ impl Ledger {
             if self.alerting.channels.get(name) != config.channels.get(name) {
                 pace.refused = Text::default();
             }
-        }
-    }
-}
-
-impl SendOutcome {
-    /// Converts the outcome for agents of this feature level. At level 1 a retry goes to all recipients or to none.
-    #[must_use]
-    pub fn for_level(self, level: u16) -> Self {
-        match self {
-            Self::Partial { recipients, reason, after_ms } if !Feature::PartialDelivery.is_in(level) => {
-                let heard = recipients.values().any(String::is_empty);
-                Self::Failed { reason, retry: !heard, after_ms, heard }
-            }
-            Self::SentToSome { reason } if !Feature::PartialDelivery.is_in(level) => {
-                Self::Failed { reason, retry: false, after_ms: None, heard: true }
-            }
-            outcome => outcome,
         }
     }
 }

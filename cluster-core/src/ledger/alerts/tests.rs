@@ -120,32 +120,16 @@ fn invalid_alerting_configurations_are_rejected() {
 }
 
 #[test]
-fn a_channel_with_stored_traits_needs_level_2_and_is_used_by_them() {
+fn a_channel_is_used_by_its_stored_traits_and_needs_their_level() {
     let Body::AlertingApplied { mut config, .. } = alerting(&["hook"]) else { unreachable!() };
     let channel = config.channels.get_mut("hook").unwrap();
     assert!(channel.is_keyed() && channel.rates().is_empty());
     let rates = vec![Rate { messages: 3, per_ms: 1_000 }];
-    let traits = ChannelTraits { keyed: false, grouped: true, links: true, rates: rates.clone(), level: 1 };
+    let traits = ChannelTraits { keyed: false, grouped: true, links: true, rates: rates.clone(), level: 9 };
     channel.traits = Some(traits);
     assert!(!channel.is_keyed() && channel.is_grouped());
     assert_eq!(channel.rates(), rates);
-    assert_eq!(Body::AlertingApplied { config, link_key: None }.needed_level(), 2);
-}
-
-#[test]
-fn schedule_fields_that_level_1_doesnt_know_need_level_2() {
-    let plain = Schedule { timezone: "UTC".to_owned(), to_minute: 1_440, ..Schedule::default() };
-    let needed = |schedule: Schedule| {
-        let Body::AlertingApplied { mut config, .. } = alerting(&["hook"]) else { unreachable!() };
-        config.schedules.insert("s".to_owned(), schedule);
-        Body::AlertingApplied { config, link_key: None }.needed_level()
-    };
-    assert_eq!(needed(plain.clone()), 1);
-    assert_eq!(needed(Schedule { more_hours: vec![(1, 2)], ..plain.clone() }), 2);
-    assert_eq!(needed(Schedule { days_of_month: vec![(1, 2)], ..plain.clone() }), 2);
-    assert_eq!(needed(Schedule { months: vec![(1, 2)], ..plain.clone() }), 2);
-    assert_eq!(needed(Schedule { years: vec![(1, 2)], ..plain.clone() }), 2);
-    assert_eq!(needed(Schedule { except: vec!["t".to_owned()], ..plain }), 2);
+    assert_eq!(Body::AlertingApplied { config, link_key: None }.needed_level(), 9);
 }
 
 #[test]

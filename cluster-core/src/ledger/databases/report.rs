@@ -56,7 +56,7 @@ pub struct ServerReport {
     pub archiving: Option<Box<ArchiveReport>>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub upgrade: Option<UpgradeReport>,
-    /// Servers of release 0.2 report none, and know no key of level 4.
+    /// Release 0.2 has stored none.
     #[serde(default, skip_serializing_if = "is_default")]
     pub software: Option<Box<ServerSoftware>>,
     /// What its last recovery from an archive has reached. From level 5 on.

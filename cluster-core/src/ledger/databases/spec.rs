@@ -62,15 +62,6 @@ pub fn replication_name(workload: &str) -> String {
 }
 
 impl DatabaseSpec {
-    /// Whether it uses a key that feature level 3 and its servers don't know.
-    #[must_use]
-    pub fn needs_level_4(&self) -> bool {
-        self.archive.is_some()
-            || self.origin.is_some()
-            || self.tls == ClientTls::Required
-            || !self.logins.is_empty()
-    }
-
     /// Those of the archive that it writes, and of the one that it begins with.
     pub fn archive_passwords(&self) -> impl Iterator<Item = &Secret> {
         let own = self.archive.iter().map(|archive| &archive.password);

@@ -187,11 +187,6 @@ impl Diagnosis {
             && self.recommended.encoded() == other.recommended.encoded()
     }
 
-    pub(in crate::ledger) fn remove_text_ids(&mut self) {
-        self.summary.remove_ids();
-        self.recommended.remove_ids();
-    }
-
     pub(in crate::ledger) fn clipped(&self) -> Self {
         let clip = |text: &Text| text.clipped(SENTENCE_BYTES / 2);
         let moment = |moment: &Moment| Moment { at: moment.at, text: clip(&moment.text) };

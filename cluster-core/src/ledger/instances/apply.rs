@@ -206,6 +206,7 @@ impl Ledger {
             self.event(entry, EventType::InstanceStarted, reported.workload, summary, &fields);
         }
         self.note_data_in_use(entry, reported);
+        self.note_volume_in_use(reported.workload);
         if wanted {
             self.record_instance_start(entry, reported.workload, reported.index, started);
         }

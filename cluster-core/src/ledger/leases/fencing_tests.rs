@@ -92,13 +92,6 @@ fn a_node_that_returns_isnt_off_and_tells_whether_it_ever_was() {
     }
 }
 
-#[test]
-fn a_confirmation_needs_feature_level_2() {
-    let mut script = Script::with(&["n1"]);
-    script.declare_dead("n1");
-    assert_eq!(confirmed(&script, "n1").needed_level(), 2);
-}
-
 /// `n1` must be off before `db`, which ran there, starts elsewhere.
 fn required() -> (Script, LeaseEpoch, Body) {
     let mut script = Script::with(&["n2"]);

@@ -151,7 +151,6 @@ fn only_the_latest_deaths_are_kept() {
 fn an_agent_counts_as_stopped_until_the_next_one_has_joined() {
     let mut script = Script::with(&["n1", "n2"]);
     let stops = Body::AgentStops { node: id("n1"), session: SessionId(1) };
-    assert_eq!(stops.needed_level(), 3);
     script.ok(stops.clone());
     // Neither its observers nor its own last change of its profile take that back.
     script.ok(agent("n1", 1, AgentState::Stalled, 400));

@@ -187,27 +187,6 @@ impl Slot {
 }
 
 impl SavedContent {
-    /// Leaves out what feature level 2 doesn't know.
-    pub fn reduce_to_level_2(&mut self) {
-        for workload in self.workloads.values_mut() {
-            (workload.gaps, workload.overdue) = Default::default();
-            workload.slots.retain(|_, slot| slot.idle);
-            workload.slots.values_mut().for_each(|slot| slot.run = Run::default());
-            workload
-                .slots
-                .values_mut()
-                .for_each(|slot| (slot.backup, slot.data, slot.left) = (None, None, Vec::new()));
-        }
-        for alert in self.alerts.values_mut() {
-            alert.summary.remove_ids();
-            alert.resolution.remove_ids();
-            alert.description.remove_ids();
-        }
-        for diagnosis in self.failures.values_mut().filter_map(|failure| failure.diagnosis.as_mut()) {
-            diagnosis.remove_text_ids();
-        }
-    }
-
     /// Adds a part.
     pub fn add(&mut self, part: Self) {
         let Self {

@@ -27,13 +27,6 @@ pub struct SavedOrigin {
     pub ids: Vec<ClusterId>,
 }
 
-impl SavedOrigin {
-    /// Leaves out what feature level 2 doesn't know.
-    pub fn reduce_to_level_2(&mut self) {
-        self.ids.clear();
-    }
-}
-
 /// What a new cluster takes from a saved ledger, or a part of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedContent {

@@ -350,6 +350,5 @@ fn earlier_versions_get_no_access_rules() {
     assert_eq!(saved.ledger.clone().into_saved(WallTime(1), WallTime(2)).1.access, None);
     saved.ledger.access.enforced = true;
     let (_, content) = saved.ledger.clone().into_saved(WallTime(1), WallTime(2));
-    let part = Body::LedgerRestorePart { restore: 1, part: 0, content: Box::new(content) };
-    assert_eq!(part.needed_level(), 3);
+    assert!(content.access.is_some_and(|access| access.enforced));
 }

@@ -23,30 +23,41 @@ fn founded(voters: u32) -> Script {
 #[test]
 fn a_level_is_written_once_every_living_node_can_apply_it() {
     let mut script = founded(3);
-    join(&mut script, "n1", 2);
-    assert_eq!(script.ledger.next_level(), 1, "the other founders may run an older build");
-    join(&mut script, "n2", 2);
-    join(&mut script, "n3", 1);
-    assert_eq!(script.ledger.next_level(), 1);
-    join(&mut script, "n3", 2);
-    assert_eq!(script.ledger.next_level(), 2);
-    assert!(script.ledger.level < 2, "no entry of that level was applied yet");
-    assert_eq!((script.ledger.format, script.ledger.level), (1, 0));
+    join(&mut script, "n1", 6);
+    assert_eq!(script.ledger.next_level(), 5, "the other founders may run an older build");
+    join(&mut script, "n2", 6);
+    join(&mut script, "n3", 5);
+    assert_eq!(script.ledger.next_level(), 5);
+    let refused = script.ledger.check_writable(&Body::LevelRaised).unwrap_err();
+    assert!(refused.message.contains("older version of holdfast: n3;"), "{}", refused.message);
+    join(&mut script, "n3", 6);
+    assert_eq!(script.ledger.next_level(), 6);
+    assert_eq!((script.ledger.format, script.ledger.level), (1, 0), "no entry of that level was applied yet");
+}
+
+#[test]
+fn a_ledger_of_a_stopped_older_cluster_continues_at_the_oldest_level() {
+    let mut script = founded(1);
+    join(&mut script, "n1", 1);
+    assert_eq!(script.ledger.next_level(), crate::ledger::OLDEST_LEVEL);
 }
 
 #[test]
 fn a_level_in_force_stays_and_keeps_older_builds_out() {
     let mut script = founded(1);
-    join(&mut script, "n1", 2);
-    script.level = 2;
-    script.ok(Body::LeaderElected { node: id("n1") });
-    assert!(script.ledger.level >= 2);
-    assert_eq!(script.ledger.format, 2, "a build of level 1 must not read this ledger");
-    script.level = 1;
-    let Reply::Rejected(refused) = join(&mut script, "n2", 1) else { panic!("an older build joined") };
+    join(&mut script, "n1", 6);
+    script.level = 6;
+    script.ok(Body::LevelRaised);
+    assert_eq!(
+        (script.ledger.format, script.ledger.level),
+        (6, 6),
+        "a build of level 5 must not read this ledger"
+    );
+    script.level = 5;
+    let Reply::Rejected(refused) = join(&mut script, "n2", 5) else { panic!("an older build joined") };
     assert_eq!(refused.reason, crate::ledger::RejectionReason::Outdated);
     assert!(refused.message.contains("n2 runs an older version"), "{}", refused.message);
-    assert_eq!(script.ledger.next_level(), 2, "an entry of level 1 doesn't lower it");
+    assert_eq!(script.ledger.next_level(), 6, "an entry of level 5 doesn't lower it");
 }
 
 #[test]

@@ -75,6 +75,7 @@ pub(super) enum RandomCommand {
     StopCluster,
     AdvanceClusterStop,
     StartCluster,
+    RaiseLevel,
     OrderProfile(&'static str),
     AdvanceProfile,
     Stop {
@@ -238,6 +239,7 @@ pub(super) fn random_command() -> impl Strategy<Value = RandomCommand> {
             Just(RandomCommand::StopCluster),
             Just(RandomCommand::AdvanceClusterStop),
             Just(RandomCommand::StartCluster),
+            Just(RandomCommand::RaiseLevel),
             Just(RandomCommand::OrderProfile("lan")),
             Just(RandomCommand::OrderProfile("wan")),
             Just(RandomCommand::AdvanceProfile),
@@ -363,6 +365,7 @@ pub(super) fn proposal(ledger: &Ledger, random_command: &RandomCommand) -> Body 
         RandomCommand::StopCluster => Body::ClusterStopOrdered,
         RandomCommand::AdvanceClusterStop => Body::ClusterStopAdvanced,
         RandomCommand::StartCluster => Body::ClusterStarted,
+        RandomCommand::RaiseLevel => Body::LevelRaised,
         RandomCommand::OrderProfile(profile) => {
             Body::ProfileChanged(profile_change::Step::Ordered { profile: (*profile).to_owned() })
         }

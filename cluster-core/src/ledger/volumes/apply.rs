@@ -82,7 +82,7 @@ impl Ledger {
         let is_project = spec.compose().is_some();
         let backed_up_path = spec.storage.snapshots().map(|data| data.path.clone());
         if let Some(roles) = self.roles_mut(&volume_name(name)) {
-            // With snapshots, the directory itself records that the service has used it.
+            // With snapshots, this start may still have to restore one.
             roles.is_unproven &= backed_up_path.is_some();
             roles.volume.importing_host = None;
             roles.volume.starts_at_source &= is_project;
@@ -106,6 +106,25 @@ impl Ledger {
             self.end_volume(name, VolumeEnd::GivenBack { host: node_name });
             self.keep_at_directory(name);
             self.remove_volume(entry, name);
+        }
+    }
+
+    /// Called when an instance of the service runs.
+    pub(in crate::ledger) fn note_volume_in_use(&mut self, service: &str) {
+        let is_first_use = |volume: Volume<'_>| volume.is_adopted() && !volume.copies.roles.volume.has_served;
+        if self.has(Feature::ServedVolumes)
+            && Volume::of_service(self, service).is_some_and(is_first_use)
+            && let Some(roles) = self.roles_mut(&volume_name(service))
+        {
+            roles.volume.has_served = true;
+        }
+    }
+
+    /// Called when the ledger begins to record which volumes have served.
+    pub(in crate::ledger) fn adopt_served_volumes(&mut self) {
+        let served = Volume::all(self).filter(Volume::shows_use).map(|volume| volume.service_name.to_owned());
+        for service in served.collect::<Vec<_>>() {
+            self.note_volume_in_use(&service);
         }
     }
 

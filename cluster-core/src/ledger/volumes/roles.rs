@@ -32,6 +32,9 @@ pub struct VolumeRoles {
     pub usage: Option<VolumeUsage>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub integrity: Integrity,
+    /// The service has run on the volume. From level 6 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_served: bool,
     /// Set until the file system has grown.
     #[serde(default, skip_serializing_if = "is_default")]
     pub remount: Option<Remount>,

@@ -152,13 +152,13 @@ pub struct VolumeReport {
     /// Its image couldn't get the capacity that is wanted now.
     #[serde(default, skip_serializing_if = "is_default")]
     pub cannot_grow: bool,
-    /// Roughly the capacity for which its host has space. Zero for a volume with `size`, and from a server of release 0.3.
+    /// Roughly the capacity for which its host has space. Zero for a volume with `size`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub capacity_limit_bytes: u64,
     /// `fsfreeze` or a snapshot tool blocks all writes to the mounted file system.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_frozen: bool,
-    /// The further directories that are mounted. `None` from a server of release 0.3, which knows none.
+    /// The further directories that are mounted. `None` only in what release 0.3 has stored.
     #[serde(default, skip_serializing_if = "is_default")]
     pub also: Option<Vec<String>>,
     /// When the copy last had the newest writes, by its host's clock. `None` while it has them, and if it never had any.
@@ -259,7 +259,7 @@ pub struct Verification {
     pub percent: u32,
     /// Has each standby that has been connected throughout.
     pub differing_blocks: BTreeMap<NodeId, u64>,
-    /// Set once it is finished. Servers of release 0.3 report none.
+    /// Set once it is finished. Release 0.3 has stored none.
     #[serde(default, skip_serializing_if = "is_default")]
     pub findings: Option<Findings>,
 }

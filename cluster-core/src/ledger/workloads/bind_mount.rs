@@ -1,6 +1,5 @@
 //! Parses an entry of `docker.volumes`. The ledger stores these entries as texts, and its rules don't interpret them.
 
-use super::spec::WorkloadSpec;
 use std::fmt;
 
 /// `/HOST:/CONTAINER[:OPTION,…]`.
@@ -40,7 +39,7 @@ impl<'a> BindMount<'a> {
     }
 }
 
-/// Leaves out `rw`, which agents before 0.3.0 refuse.
+/// Leaves out `rw`, which is the default.
 impl fmt::Display for BindMount<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let options = match (self.read_only, self.relabel) {
@@ -52,18 +51,6 @@ impl fmt::Display for BindMount<'_> {
             (true, Some(Relabel::Private)) => ":ro,Z",
         };
         write!(f, "{}:{}{options}", self.host, self.container)
-    }
-}
-
-impl WorkloadSpec {
-    /// Whether only agents with `Feature::RelabeledVolumes` can start it.
-    #[must_use]
-    pub fn relabels_volumes(&self) -> bool {
-        self.driver
-            .bind_mounts()
-            .iter()
-            .filter_map(|volume| BindMount::parse(volume))
-            .any(|mount| mount.relabel.is_some())
     }
 }
 

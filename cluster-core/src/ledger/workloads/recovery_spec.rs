@@ -153,13 +153,4 @@ impl RecoverySpec {
     pub fn own_stop_timeout_ms(&self) -> Option<u64> {
         (self.stop_timeout_is_set || self.stop_timeout_ms != STOP_TIMEOUT_MS).then_some(self.stop_timeout_ms)
     }
-
-    pub(in crate::ledger) fn is_of_level_2(&self) -> bool {
-        self.move_after == MoveAfter::Usual
-            && self.freeze_for_ms.is_none()
-            && !self.stop_timeout_is_set
-            && self.stop_signal.is_none()
-            && self.stop_all.is_none()
-            && !self.restart_on_failure_only
-    }
 }

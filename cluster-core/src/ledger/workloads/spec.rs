@@ -1,17 +1,15 @@
 //! Specifications of workloads in the replicated state: what runs, and by which rules.
 //!
-//! Fields that aren't in the first release need feature level 2 (`level.rs`), and are left out of the encoding while
-//! they have their default value.
+//! A new field needs a feature level (`needed_level.rs`), and is left out of the encoding while it has its default value.
 
 use super::{
-    recovery_spec::{MoveAfter, RecoverySpec, Restore},
+    recovery_spec::{MoveAfter, RecoverySpec},
     storage::Storage,
 };
 use crate::{
     lease::{LONG_LEASE, LeaseKind},
     ledger::{
-        AddressSpec, CheckSpec, CloudSpec, DEFAULT_MOVE_TIMEOUT_MS, Driver, FileSpec, Probe, ReloadSpec,
-        is_default,
+        AddressSpec, CheckSpec, CloudSpec, DEFAULT_MOVE_TIMEOUT_MS, Driver, FileSpec, ReloadSpec, is_default,
     },
     limits::DRAIN_WAIT_MAX_MS,
 };
@@ -159,53 +157,6 @@ impl WorkloadSpec {
             ignored_paths: Vec::new(),
             rehearse_every_ms: None,
         }
-    }
-
-    /// Whether the first release has everything that this specification uses.
-    #[must_use]
-    pub fn is_of_level_1(&self) -> bool {
-        let plain = Self {
-            name: self.name.clone(),
-            kind: self.kind,
-            replicas: self.replicas,
-            priority: self.priority,
-            ports: self.ports.clone(),
-            exec: ExecSpec { secrets: BTreeMap::new(), ..self.exec.clone() },
-            recovery: RecoverySpec { restore: Restore::Never, ..self.recovery },
-            ..Self::new("", self.kind, &[])
-        };
-        matches!(self.kind, Kind::Singleton | Kind::Replicas)
-            && !self.ports.values().any(|port| *port == 0)
-            && *self == plain
-    }
-
-    /// Whether feature level 2 has everything that this specification uses.
-    #[must_use]
-    pub fn is_of_level_2(&self) -> bool {
-        let data = self.storage.snapshots();
-        self.recovery.is_of_level_2()
-            && self.deadline_ms.is_none()
-            && self.addresses.is_empty()
-            && self.drain_wait_ms.is_none()
-            && !self.storage.has_servers()
-            && self.exec.group.is_none()
-            && !self.checks.iter().any(|check| matches!(check.probe, Probe::HttpHost { .. }))
-            && self.driver.level() <= 2
-            && data.is_none_or(|data| data.may_lose_ms.is_none() && is_default(&data.backup.keep_longer))
-    }
-
-    /// Whether feature level 3 has all settings that this specification uses.
-    pub(in crate::ledger) fn is_of_level_3(&self) -> bool {
-        !self.storage.has_volume()
-            && !self.is_volume()
-            && self.files.is_empty()
-            && self.reload.is_none()
-            && self.alert_checks.is_empty()
-            && self.port_protocols.is_empty()
-            && !self.storage.servers().is_some_and(|database| database.needs_level_4())
-            && self.driver.level() <= 3
-            && !self.has_relations()
-            && self.secret_names().next().is_none()
     }
 
     /// Whether the port of this name uses `protocol`, alone or beside the other one.

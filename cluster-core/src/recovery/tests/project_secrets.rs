@@ -223,14 +223,12 @@ fn a_project_gets_its_full_time_with_the_last_good_value() {
 }
 
 #[test]
-fn a_new_value_reaches_a_project_that_is_not_ready_from_level_5_on() {
-    for (level, is_reloaded) in [(4, false), (5, true)] {
-        let mut play = on_trial(level);
-        report_not_ready(&mut play);
-        report_containers(&mut play, &[(Starting, 0)]);
-        set(&mut play, KEY, true);
-        assert_eq!(reload_order(&mut play).is_some(), is_reloaded);
-    }
+fn a_new_value_reaches_a_project_that_is_not_ready() {
+    let mut play = on_trial(5);
+    report_not_ready(&mut play);
+    report_containers(&mut play, &[(Starting, 0)]);
+    set(&mut play, KEY, true);
+    assert!(reload_order(&mut play).is_some());
 }
 
 #[test]

@@ -56,4 +56,8 @@ templates! {
         its cluster with `holdfast join`"
     3943 OTHER_FOUNDING "that agent belongs to another founding of cluster \"{0}\" (id {1}); run `holdfast join` on the \
         host that is in the wrong one"
+    3944 OLDER_PEER "{0} runs Holdfast {1}, which can't run in one cluster with this version; install {2} on all hosts \
+        first, or stop Holdfast and its workloads on all hosts, and upgrade all of them before you start it again"
+    3945 OTHER_VERSION_FOUNDS "{0} runs Holdfast {1}, and {2} runs {3}; install the same version on both, because they \
+        are to found a cluster together"
 }

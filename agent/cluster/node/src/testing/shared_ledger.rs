@@ -79,12 +79,15 @@ impl RaftHandle for ImmediateRaft {
         })
     }
 
-    /// The leader is taken for one of an older version, so that reads are forwarded to it.
     fn confirm_read(&self) -> BoxFuture<'_, Result<ConfirmedRead, ReadError>> {
         let leads = self.leads;
-        Box::pin(
-            async move { if leads { Ok(ConfirmedRead::default()) } else { Err(ReadError::OlderLeader) } },
-        )
+        Box::pin(async move {
+            if leads {
+                Ok(ConfirmedRead::default())
+            } else {
+                Err(ReadError::NoLeader("this double confirms only for its leader".into()))
+            }
+        })
     }
 
     fn view(&self) -> RaftView {

@@ -195,7 +195,7 @@ impl Api {
 
     fn read_error(&self, error: &ReadError) -> Status {
         match error {
-            ReadError::NoLeader(_) | ReadError::OlderLeader => errors::no_leader(),
+            ReadError::NoLeader(_) => errors::no_leader(),
             ReadError::Unreachable { leader, address, why } => {
                 errors::leader_unreachable(&self.with_view(|view| view.name(*leader)), address, why)
             }

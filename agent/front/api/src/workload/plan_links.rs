@@ -135,7 +135,6 @@ mod tests {
                 instance: InstanceId(9),
                 report: Report::DataLinks { links },
             };
-            assert_eq!(body.needed_level(), 4);
             stage.play(body);
             let reasons = stage.view().status(true).reasons;
             assert_eq!(reasons.iter().filter(|reason| reason.contains("/disk/uploads")).count(), expected);

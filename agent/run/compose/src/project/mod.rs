@@ -16,7 +16,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The newest format, which only a project with `as_compose` has. Earlier releases would ignore its rules.
+/// The newest format, which only a project with `as_compose` has.
 pub const VERSION: u32 = 2;
 pub const FIRST_VERSION: u32 = 1;
 /// The key in a service's definition that changes when edits are carried over, so that the service is replaced.

@@ -8,6 +8,7 @@ mod files;
 mod imports;
 mod last_use;
 mod loans;
+mod migrate;
 pub mod originals;
 mod outdated;
 mod replacement;

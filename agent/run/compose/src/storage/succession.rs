@@ -10,7 +10,7 @@ use super::{
 use crate::{
     Error,
     plan::Plan,
-    project::{ANONYMOUS, Choice, HOST, Project, Source, is_within, overlap},
+    project::{ANONYMOUS, Choice, Project, Source, is_within, overlap},
 };
 use cluster_core::ledger::FoundDirectory;
 use holdfast_mirror::{Context as _, marks};
@@ -95,7 +95,7 @@ impl Storage {
             last_use.host_mounts.iter().try_for_each(|former| self.check_host_path(former, plan))?;
         }
         if last_use.is_unknown() && choice.is_open() {
-            self.check_paths_of_first_release(project)?;
+            self.check_paths_without_last_use(project)?;
         }
         for former in &last_use.mounts {
             let is_former = |path: &String| overlap(path, &former.path);
@@ -187,21 +187,6 @@ impl Storage {
             return Ok(());
         }
         Err(exchanged(service, former, Some(format!("{node}:{}", former.path))))
-    }
-
-    /// Release 0.3 has recorded only which paths of hosts the project had. One that is replicated now must be copied in.
-    fn check_paths_of_first_release(&self, project: &Project) -> Result<(), Error> {
-        let lacks_files = |path: &str| {
-            !self.was_used(path) && !project.imports.keys().any(|imported| is_within(path, imported))
-        };
-        for path in project.data_paths().into_iter().filter(|path| is_within(path, HOST) && lacks_files(path))
-        {
-            let source = &path[HOST.len()..];
-            if self.record.host_paths.iter().any(|former| is_within(former, source)) {
-                return Err(Error::HostPathNotCopied(source.to_owned()));
-            }
-        }
-        Ok(())
     }
 
     /// Whether the project no longer mounts a source that the services last wrote to.

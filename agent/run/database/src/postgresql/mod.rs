@@ -14,6 +14,7 @@ mod files;
 mod host;
 mod image;
 mod locales;
+mod migrate;
 mod own_files;
 mod pgbackrest;
 mod primary;
@@ -117,9 +118,7 @@ impl Postgresql {
     /// Makes this process one of the database's user.
     pub(crate) fn open(settings: &Settings, message: &Message) -> Result<Self> {
         let host = Host::prepare(settings)?;
-        if !message.orders.writes_snapshots {
-            snapshot::drop_interrupted(&host);
-        }
+        migrate::remove_copy_for_snapshot(&host);
         pgbackrest::restores::remove_leftovers(&host, &message.orders.spec);
         Ok(Self {
             dir: DataDir::open(&host)?,
@@ -145,9 +144,6 @@ impl Postgresql {
 
     /// Takes the settings, users and hosts of the newest orders.
     pub(crate) fn configure(&mut self, message: &Message) {
-        if self.message.orders.writes_snapshots && !message.orders.writes_snapshots {
-            snapshot::drop_interrupted(&self.host);
-        }
         let mut message = message.clone();
         // An agent that has just started may not have read these yet.
         message.certificate = message.certificate.or(self.message.certificate.clone());

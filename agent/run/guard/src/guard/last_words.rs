@@ -1,6 +1,6 @@
 //! Keeps the end of a process's output, from which messages quote the last lines.
 
-use holdfast_common::terminal;
+use holdfast_common::{encoding, terminal};
 
 /// How much output is kept. Longer lines are quoted from their middle.
 const KEPT_BYTES: usize = 4 << 10;
@@ -49,9 +49,8 @@ impl Tail {
 
     /// The lines that aren't empty, newest first, without white space at their ends.
     fn newest_lines(&self) -> impl Iterator<Item = String> {
-        // Only UTF-8 is read: the tables of other encodings are too large for a program that is locked in memory.
-        // Zero bytes are dropped first, so that a secret is also found in UTF-16.
-        let mut text = String::from_utf8_lossy(&self.bytes).trim_start_matches('\u{feff}').replace('\0', "");
+        // Zero bytes are dropped first, so that a secret is also found in UTF-16 without a byte-order mark.
+        let mut text = encoding::decode(&self.bytes).replace('\0', "");
         for hidden in &self.hidden {
             text = text.replace(hidden, HIDDEN);
         }

@@ -47,7 +47,7 @@ impl Installation {
         self,
         running: WorkloadSpec,
         target: Target,
-        started_with: Option<u64>,
+        started_with: u64,
     ) -> Result<Reloaded, Text> {
         let method = self.spec.reload_method().ok_or_else(|| files::NO_RELOAD.with(&[&self.spec.name]))?;
         let _locks = self.lock().await;
@@ -82,11 +82,7 @@ impl Installation {
 
 impl Reloading {
     /// Files that need a restart are only checked, while the instance still runs.
-    async fn reload_or_check(
-        &self,
-        started_with: Option<u64>,
-        secrets_through: u64,
-    ) -> Result<Reloaded, Text> {
+    async fn reload_or_check(&self, started_with: u64, secrets_through: u64) -> Result<Reloaded, Text> {
         let Some(path) = self.file_that_needs_restart(started_with).await? else {
             return self.run().await.map(|()| Reloaded::Done { secrets_through });
         };
@@ -97,8 +93,8 @@ impl Reloading {
         Ok(Reloaded::NeedsRestart { path })
     }
 
-    async fn file_that_needs_restart(&self, started_with: Option<u64>) -> Result<Option<String>, Text> {
-        let changed = started_with.map(|version| self.changed_since_start(version)).unwrap_or_default();
+    async fn file_that_needs_restart(&self, started_with: u64) -> Result<Option<String>, Text> {
+        let changed = self.changed_since_start(started_with);
         let variables = &self.new.spec.exec.secrets;
         if let Some(path) = changed.iter().find(|path| {
             variables.values().any(|source| matches!(source, Secret::File(file) if file == *path))

@@ -184,7 +184,7 @@ async fn review(
     let found = spawn_blocking(move || installation.inspect(serves)).await.ok()?;
     drop(locks);
     local.observations.set(&spec.name, Concern::ChangedFile, describe(store, situation, &found));
-    let Some((index, generation)) = serving else { return Some(()) };
+    let Some((index, generation)) = *serving else { return Some(()) };
     let inherited: BTreeMap<_, _> = local.read(|ledger| {
         let workload = ledger.workloads.get(&spec.name);
         let inherited = found.into_iter().filter(|(path, file)| {

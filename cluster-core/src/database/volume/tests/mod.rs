@@ -8,6 +8,7 @@ mod groups;
 mod level_4;
 mod rehearsals;
 mod replacement;
+mod served;
 mod size;
 mod story;
 mod usable;

@@ -89,7 +89,6 @@ fn standbys_take_turns_and_the_service_keeps_running() {
 fn only_standbys_of_a_volume_rehearse() {
     assert!(Story::plain().refusal(ordered(SERVICE, None)).has(rehearsals::NO_VOLUME));
     assert!(Story::replicated().refusal(ordered(SERVICE, Some(N2))).has(rehearsals::NOT_A_STANDBY));
-    assert_eq!(ordered(SERVICE, None).needed_level(), 5);
 }
 
 #[test]

@@ -55,7 +55,6 @@ fn a_rollback_is_preferred_only_to_a_copy_that_is_clearly_older() {
 fn only_copies_that_no_flush_waits_for_keep_an_undo_log() {
     let story = Story::replicated();
     assert_eq!([N1, N3].map(|node| story.volume().orders(node).keeps_undo_log), [true, false]);
-    assert!(!Story::of_level_4().with_volume().volume().orders(N1).keeps_undo_log);
 }
 
 #[test]

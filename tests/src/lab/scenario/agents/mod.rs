@@ -8,3 +8,4 @@ pub(super) mod stopped;
 pub(super) mod unproven;
 pub(super) mod upgrade;
 pub mod upgrade_data;
+pub(super) mod upgrade_stopped;

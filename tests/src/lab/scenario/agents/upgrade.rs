@@ -9,8 +9,10 @@ use crate::lab::{
     state::Status,
     wait::wait_until,
 };
+use cluster_core::ledger::FEATURE_LEVEL;
 use std::{
     collections::BTreeSet,
+    fs,
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
@@ -46,7 +48,8 @@ pub(super) fn order(lab: &Lab, round: usize) -> Result<Vec<usize>, LabError> {
     Ok(order)
 }
 
-fn upgrade(lab: &mut Lab, older: &Path, round: usize) -> Result<Run, LabError> {
+/// Founds a cluster of the older build. Returns the workloads that must never run twice.
+pub(super) fn start_older(lab: &mut Lab, older: &Path) -> Result<Vec<String>, LabError> {
     for host in 0..lab.hosts.len() {
         lab.start_build(host, older)?;
     }
@@ -56,6 +59,11 @@ fn upgrade(lab: &mut Lab, older: &Path, round: usize) -> Result<Run, LabError> {
     let victim = "[workload.victim]\nkind = \"singleton\"\nexec.command = [\"/bin/sleep\", \"1000000\"]\n\
                   recovery.restart = { attempts = 100, within = \"1m\", backoff = \"100ms..200ms\" }\n";
     lab.apply(0, "victim.toml", victim)?;
+    Ok(workloads)
+}
+
+fn upgrade(lab: &mut Lab, older: &Path, round: usize) -> Result<Run, LabError> {
+    let workloads = start_older(lab, older)?;
     let before = lab.until(0, "the victim to run", SETTLES, |s| s.running("victim").is_some())?;
 
     let mut run = Run::new(format!("order {round}"));
@@ -71,19 +79,44 @@ fn upgrade(lab: &mut Lab, older: &Path, round: usize) -> Result<Run, LabError> {
             .unwrap_or_else(|e| run.problems.push(format!("host {host}: {e}")));
     }
     run.took("upgraded", Some(began.elapsed()));
+    check_upgraded(lab, &mut run, &workloads, acknowledged)?;
+    Ok(run)
+}
+
+/// Checks that the upgraded cluster works, and has the `acknowledged` workloads.
+pub(super) fn check_upgraded(
+    lab: &mut Lab,
+    run: &mut Run,
+    workloads: &[String],
+    mut acknowledged: BTreeSet<String>,
+) -> Result<(), LabError> {
+    await_newest_level(lab)?;
     write(lab, 0, &mut acknowledged)?;
     kill_victim(lab)?;
     let status = alive(lab)?;
     let there: BTreeSet<&str> = status.workloads.iter().map(|w| w.name.as_str()).collect();
     let lost: Vec<&String> = acknowledged.iter().filter(|w| !there.contains(w.as_str())).collect();
     run.check(lost.is_empty(), || format!("acknowledged and lost: {lost:?}"));
-    check_at_most_once(lab, &mut run, &workloads)?;
+    check_at_most_once(lab, run, workloads)?;
     for command in SAME_EVERYWHERE {
         agree(lab, command).unwrap_or_else(|e| run.problems.push(e.to_string()));
     }
-    fail_over_and_back(lab, &mut run)?;
-    check_at_most_once(lab, &mut run, &workloads)?;
-    Ok(run)
+    fail_over_and_back(lab, run)?;
+    check_at_most_once(lab, run, workloads)
+}
+
+/// The level must come into force without a further change.
+fn await_newest_level(lab: &Lab) -> Result<(), LabError> {
+    let file = lab.directory().join("upgraded.ledger");
+    wait_until("the newest feature level", SETTLES, || {
+        let _absent = fs::remove_file(&file);
+        lab.ask(0, &["raft", "snapshot", "save", &file.to_string_lossy()]).map_err(|e| e.to_string())?;
+        let saved = holdfast_ledger_file::decode(&fs::read(&file).map_err(|e| e.to_string())?);
+        match saved.map_err(|e| e.to_string())?.ledger.level {
+            FEATURE_LEVEL => Ok(()),
+            level => Err(format!("level {level} is in force")),
+        }
+    })
 }
 
 /// The leader's host loses power, and comes back. What the older version has stored must not matter any more.
@@ -115,7 +148,7 @@ pub(super) fn alive(lab: &Lab) -> Result<Status, LabError> {
     found.ok_or_else(|| LabError::Failed("a lab without hosts".to_owned()))
 }
 
-fn write(lab: &Lab, host: usize, acknowledged: &mut BTreeSet<String>) -> Result<(), LabError> {
+pub(super) fn write(lab: &Lab, host: usize, acknowledged: &mut BTreeSet<String>) -> Result<(), LabError> {
     for _ in 0..WRITES {
         let name = format!("w{}", acknowledged.len());
         let text = format!("[workload.{name}]\nexec.command = [\"/bin/sleep\", \"1000000\"]\n");

@@ -1,8 +1,10 @@
-//! A cluster of version 0.3.0 or later is upgraded host by host, while MariaDB on a volume, a Compose project and
-//! PostgreSQL take writes. No process ends, no confirmed row and no secret is lost, and each service fails over
-//! afterwards.
+//! A cluster of an older build is upgraded while it has MariaDB on a volume, a Compose project and PostgreSQL. No confirmed
+//! row and no secret is lost, and each service fails over afterwards. Host by host, no process ends either.
 
-use super::upgrade::{alive, older_build, order};
+use super::{
+    upgrade::{alive, older_build, order},
+    upgrade_stopped::restart_all_hosts,
+};
 use crate::lab::{
     Lab, LabError,
     database::{WHOLE_WITHIN, client::Client, service},
@@ -25,6 +27,36 @@ const DATABASE: &str = "db";
 const READER: &str = "reader";
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
+    run_with(report, count, |cluster, report, round| {
+        for host in order(cluster.site.lab, round)? {
+            report.add(cluster.upgrade(host)?);
+        }
+        // Operators may forget this step of the guide. Then servers of both versions meet in the failovers.
+        if round % 3 == 0 {
+            report.add(cluster.upgrade_volume_servers()?);
+        }
+        Ok(())
+    })
+}
+
+pub fn run_stopped(report: &mut Report, count: usize) -> Result<(), LabError> {
+    run_with(report, count, |cluster, report, _round| {
+        let lab = &mut *cluster.site.lab;
+        // The engines of the lab keep running.
+        lab.ask(0, &["workload", "stop", compose::NAME])?;
+        restart_all_hosts(lab)?;
+        lab.until(0, "a leader", SETTLES, |status| status.consistent)?;
+        lab.ask(0, &["workload", "start", compose::NAME])?;
+        report.add(cluster.check(Run::new("all hosts are stopped and upgraded"))?);
+        Ok(())
+    })
+}
+
+fn run_with(
+    report: &mut Report,
+    count: usize,
+    upgrade: fn(&mut Cluster<'_>, &mut Report, usize) -> Result<(), LabError>,
+) -> Result<(), LabError> {
     let older = older_build(report)?;
     for round in 0..count {
         let plan = if round % 2 == 0 { of(HOSTS) } else { of(HOSTS).without_tls() };
@@ -32,13 +64,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
             let newer = lab.replace_binary(older.clone());
             let mut cluster = Cluster::start(lab)?;
             cluster.site.lab.replace_binary(newer);
-            for host in order(cluster.site.lab, round)? {
-                report.add(cluster.upgrade(host)?);
-            }
-            // Operators may forget this step of the guide. Then servers of both versions meet in the failovers.
-            if round % 3 == 0 {
-                report.add(cluster.upgrade_volume_servers()?);
-            }
+            upgrade(&mut cluster, report, round)?;
             for workload in [volumes::NAME, compose::NAME, DATABASE, READER] {
                 report.add(cluster.fail_over(workload)?);
             }

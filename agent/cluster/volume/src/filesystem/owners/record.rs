@@ -24,7 +24,7 @@ pub struct Record {
     pub groups: Table,
 }
 
-/// Release 0.3 knows only the first two fields.
+/// The first two fields are the owners of the top directory.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Stored {

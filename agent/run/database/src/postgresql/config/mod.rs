@@ -73,9 +73,8 @@ pub struct Update {
 impl Config {
     pub fn open(host: &Host, spec: &DatabaseSpec) -> Self {
         let mut good = verdict::load_good(host);
-        // Release 0.3 has used these networks without a trial, and hasn't saved them.
-        if let Some(good) = good.as_mut().filter(|good| good.allowed_networks.is_empty()) {
-            good.allowed_networks.clone_from(&spec.allow);
+        if let Some(good) = &mut good {
+            super::migrate::complete_networks(&mut good.allowed_networks, spec);
         }
         Self {
             host: host.clone(),

@@ -6,35 +6,24 @@ use super::{
     program::{self, Program},
 };
 use crate::postgresql::host::Host;
-use serde::Deserialize;
 use std::{
     io::{BufRead as _, BufReader, Write as _},
     process::Stdio,
 };
 
-/// Prints one line with `Sizes`. The administrator's timeouts must not close the session; older versions lack some of them.
+/// Prints the size of a WAL segment. The administrator's timeouts must not close the session; older versions lack some of them.
 const SCRIPT: &str = r"
 set statement_timeout = 0;
 set search_path = pg_catalog;
 select count(set_config(name, '0', false)) from pg_settings where name in ('idle_session_timeout', 'transaction_timeout') \gset
 select slot_name from pg_create_physical_replication_slot(
     'holdfast_snapshot_' || pg_backend_pid(), immediately_reserve => true, temporary => true) \gset
-select json_build_object(
-    'segment_bytes', pg_size_bytes(current_setting('wal_segment_size')),
-    'data_bytes', sum(pg_database_size(oid))) from pg_database;
+select pg_size_bytes(current_setting('wal_segment_size'));
 ";
-
-#[derive(Deserialize)]
-pub struct Sizes {
-    /// Of one WAL segment.
-    pub segment_bytes: u64,
-    /// Of all databases.
-    pub data_bytes: u64,
-}
 
 /// The slot exists until this is dropped.
 pub struct Slot {
-    pub sizes: Sizes,
+    pub segment_bytes: u64,
     _session: Program,
 }
 
@@ -52,15 +41,15 @@ impl Slot {
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut session = Program::start("psql", command)?;
         match run_script(&mut session) {
-            Some(sizes) => Ok(Self { sizes, _session: session }),
+            Some(segment_bytes) => Ok(Self { segment_bytes, _session: session }),
             None => Err(session.failure()),
         }
     }
 }
 
 /// The input stays open, so psql stays connected.
-fn run_script(session: &mut Program) -> Option<Sizes> {
+fn run_script(session: &mut Program) -> Option<u64> {
     session.child.stdin.as_mut()?.write_all(SCRIPT.as_bytes()).ok()?;
     let line = BufReader::new(session.child.stdout.as_mut()?).lines().next()?.ok()?;
-    serde_json::from_str(&line).ok()
+    line.parse().ok()
 }

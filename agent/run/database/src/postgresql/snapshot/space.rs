@@ -15,13 +15,13 @@ pub struct Reserve {
 }
 
 impl Reserve {
-    /// Fails unless the reserve is still free after the snapshot's own WAL and a copy of `copy_bytes`.
-    pub fn on_disk_of(path: &Path, segment_bytes: u64, copy_bytes: u64) -> Result<Self, SnapshotError> {
-        Self::out_of(free_bytes(path)?, path, segment_bytes, copy_bytes)
+    /// Fails unless the reserve is still free after the snapshot's own WAL.
+    pub fn on_disk_of(path: &Path, segment_bytes: u64) -> Result<Self, SnapshotError> {
+        Self::out_of(free_bytes(path)?, path, segment_bytes)
     }
 
-    fn out_of(free: u64, path: &Path, segment_bytes: u64, copy_bytes: u64) -> Result<Self, SnapshotError> {
-        let used = copy_bytes.saturating_add(OWN_SEGMENTS * segment_bytes);
+    fn out_of(free: u64, path: &Path, segment_bytes: u64) -> Result<Self, SnapshotError> {
+        let used = OWN_SEGMENTS * segment_bytes;
         let spare = free.saturating_sub(used);
         let bytes = (spare / 2).min(RESERVE_MAX).max(RESERVE_SEGMENTS_MIN * segment_bytes);
         require(path, free, bytes.saturating_add(used))?;
@@ -49,26 +49,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_needs_room_for_wal_and_for_its_copy() {
+    fn a_snapshot_needs_room_for_wal() {
         let dir = std::env::temp_dir();
         let free = free_bytes(&dir).unwrap();
-        assert!(Reserve::on_disk_of(&dir, 1, 0).unwrap().check().is_ok());
-        assert!(matches!(Reserve::on_disk_of(&dir, free / 2, 0), Err(SnapshotError::NoSpace { .. })));
-        assert!(matches!(Reserve::on_disk_of(&dir, 1, free * 2), Err(SnapshotError::NoSpace { .. })));
+        assert!(Reserve::on_disk_of(&dir, 1).unwrap().check().is_ok());
+        assert!(matches!(Reserve::on_disk_of(&dir, free / 2), Err(SnapshotError::NoSpace { .. })));
     }
 
     #[test]
     fn a_snapshot_that_its_own_wal_would_cancel_is_refused() {
         const MIB: u64 = 1 << 20;
-        let reserve = |free, copy| Reserve::out_of(free * MIB, Path::new("pg_wal"), 16 * MIB, copy * MIB);
-        let needed = |free, copy| match reserve(free, copy) {
-            Err(SnapshotError::NoSpace { needed, .. }) => Some(needed / MIB),
-            _ => None,
-        };
-        assert_eq!(needed(81, 0), Some(96));
-        assert_eq!(needed(595, 500), Some(596));
-        assert_eq!(reserve(96, 0).unwrap().bytes, 64 * MIB);
-        assert_eq!(reserve(1032, 500).unwrap().bytes, 250 * MIB);
-        assert_eq!(reserve(100_000, 0).unwrap().bytes, RESERVE_MAX);
+        let reserve = |free| Reserve::out_of(free * MIB, Path::new("pg_wal"), 16 * MIB);
+        assert!(matches!(reserve(81), Err(SnapshotError::NoSpace { needed, .. }) if needed == 96 * MIB));
+        assert_eq!(reserve(96).unwrap().bytes, 64 * MIB);
+        assert_eq!(reserve(532).unwrap().bytes, 250 * MIB);
+        assert_eq!(reserve(100_000).unwrap().bytes, RESERVE_MAX);
     }
 }
