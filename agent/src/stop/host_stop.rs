@@ -107,21 +107,37 @@ impl HostStop {
 
     /// Returns once nothing is placed on this node or no further moves are expected.
     async fn await_moves(&self) {
-        let placements = |ledger: &Ledger| -> Vec<_> {
+        let placements = |ledger: &Ledger| -> Vec<Placed> {
             ledger
                 .placements_on(self.me)
                 .map(|(name, index, placement)| (name.to_owned(), index, placement.evicted.is_some()))
                 .collect()
         };
-        let (mut before, mut changed_at) = (self.replica.read(placements), Instant::now());
-        while !before.is_empty() && changed_at.elapsed() < MOVES_STALL_AFTER {
+        let mut moves = Moves { placed: Vec::new(), changed_at: Instant::now() };
+        let has_leader = || self.proposer.live.borrow().leader.is_some();
+        while moves.go_on(Instant::now(), self.replica.read(placements), has_leader()) {
             sleep(POLL_EVERY).await;
-            let now = self.replica.read(placements);
-            // An instance that is being stopped has its own timeout.
-            if now != before || now.iter().any(|(_, _, ends)| *ends) {
-                (before, changed_at) = (now, Instant::now());
-            }
         }
+    }
+}
+
+/// A workload, an index, and whether that instance is being stopped.
+type Placed = (String, u32, bool);
+
+/// The progress of this node's drain.
+struct Moves {
+    placed: Vec<Placed>,
+    changed_at: Instant,
+}
+
+impl Moves {
+    /// Takes what is placed on this node now, and returns whether further moves are expected.
+    fn go_on(&mut self, now: Instant, placed: Vec<Placed>, has_leader: bool) -> bool {
+        // An instance that is being stopped has its own timeout. But only a leader can write its end to the ledger.
+        if placed != self.placed || (has_leader && placed.iter().any(|(_, _, ends)| *ends)) {
+            (self.placed, self.changed_at) = (placed, now);
+        }
+        !self.placed.is_empty() && now - self.changed_at < MOVES_STALL_AFTER
     }
 }
 
@@ -172,4 +188,32 @@ pub async fn undrain(
         sleep(UNDRAIN_AGAIN).await;
     }
     files::remove(&path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns for how many seconds a drain waits for one instance that never leaves the ledger, up to 600.
+    fn waits(ends: bool, has_leader: impl Fn(u64) -> bool) -> u64 {
+        let began = Instant::now();
+        let mut moves = Moves { placed: Vec::new(), changed_at: began };
+        let goes_on = |second: &u64| {
+            let placed = vec![("db".to_owned(), 0, ends)];
+            moves.go_on(began + Duration::from_secs(*second), placed, has_leader(*second))
+        };
+        (0..600).take_while(goes_on).count() as u64
+    }
+
+    #[test]
+    fn an_instance_that_stops_is_awaited_only_while_there_is_a_leader() {
+        assert_eq!(waits(true, |_| true), 600);
+        assert_eq!(waits(true, |second| !(20..23).contains(&second)), 600, "an election");
+        assert_eq!(waits(true, |second| second <= 20), 25, "the other hosts have shut down");
+    }
+
+    #[test]
+    fn an_instance_that_is_not_moved_is_not_awaited() {
+        assert_eq!(waits(false, |_| true), 5);
+    }
 }
