@@ -103,7 +103,7 @@ list_processes() {
 describe_older_processes() {
   sort -k4,4n | sort -s -u -k1,3 | while read -r kind workload version pid; do
     ! is_new_enough "$version" || continue
-    what="$kind of $workload" command="holdfast workload restart $workload"
+    what="$kind of $workload" command="holdfast workload restart $workload --wait"
     [ "$workload" != - ] || what=$kind command='systemctl restart holdfast'
     if is_new_enough "$installed"; then
       echo "  $what (pid $pid, version $version): run \`$command\`"
@@ -161,8 +161,9 @@ refuse_beside_older_versions() {
     say "replace them as shown, while the agent of 0.4 runs. Then install this package again"
   else
     say "to keep the workloads running, upgrade all hosts to 0.4 first. Or stop Holdfast and its workloads: run" \
-      "\`systemctl disable holdfast && systemctl reboot\` on all hosts at the same time. Then install this package" \
-      "on each host, and run \`systemctl enable --now holdfast\` on all of them"
+      "\`holdfast workload stop NAME\` for each workload, \`systemctl disable --now holdfast\` on all hosts, and reboot" \
+      "them. Then install this package on each host, run \`systemctl enable --now holdfast\` on all of them, and" \
+      "\`holdfast workload start NAME\` for each workload"
   fi
   return 1
 }

@@ -120,7 +120,9 @@ impl fmt::Display for Process {
         let Self { kind, workload, pid, version } = self;
         let details = format!("pid {pid}, version {}", version.as_deref().unwrap_or("unknown"));
         match workload {
-            Some(name) => write!(f, "{kind} of {name} ({details}): run `holdfast workload restart {name}`"),
+            Some(name) => {
+                write!(f, "{kind} of {name} ({details}): run `holdfast workload restart {name} --wait`")
+            }
             None => write!(f, "{kind} ({details}): start the agent of 0.4, which replaces it"),
         }
     }
@@ -137,7 +139,7 @@ impl fmt::Display for OlderProcesses {
         // `holdfast doctor` shows only this line.
         f.write_str(
             "Processes from before 0.4 must be replaced first: go back to 0.4, and restart their workloads with it. Or \
-             disable the agent and reboot, on all hosts at the same time, and then start this version",
+             disable the agent on all hosts, reboot them, and then start this version",
         )
     }
 }

@@ -136,7 +136,9 @@ impl Verdict {
 }
 
 fn of_volume(kind: &str, pid: u32, version: &str) -> String {
-    format!("{kind} of shop.data (pid {pid}, version {version}): run `holdfast workload restart shop.data`")
+    format!(
+        "{kind} of shop.data (pid {pid}, version {version}): run `holdfast workload restart shop.data --wait`"
+    )
 }
 
 #[test]
