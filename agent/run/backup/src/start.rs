@@ -93,7 +93,10 @@ impl Start<'_> {
         if let Some(damage) = &damage {
             output::print(&damage.to_string());
         }
-        if self.known.here.is_none() && self.is_complete(&snapshots) && self.is_current(&snapshots)? {
+        let is_newer = |newest| last_start::is_newer_than(newest, self.settings, &self.directory);
+        if (self.known.here.is_none() && self.is_complete(&snapshots) && self.is_current(&snapshots)?)
+            || snapshots.first().map_or(Ok(false), is_newer)?
+        {
             self.directory.claim(Record::of(self.settings))?;
             return Ok(Restored::Current);
         }

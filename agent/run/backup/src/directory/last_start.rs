@@ -4,14 +4,14 @@
 //! after `rsync -X`: without its record, the newest data would look like a stranger's.
 
 use super::{Directory, record::Record};
-use crate::{DataError, Settings, output};
+use crate::{DataError, Settings, Snapshot, output, snapshot::for_people};
 use holdfast_common::{files, mounts};
 use serde::{Deserialize, Serialize};
 use std::{
     fs,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 /// The agent keeps it in `Settings::state_dir`.
@@ -100,6 +100,47 @@ fn repair_record(settings: &Settings, directory: &Directory) -> Result<(), DataE
     directory.write_record(&Record { began_empty: false, saved: None, ..record })
 }
 
+/// Whether the directory must stay in the place of `newest`, although its record doesn't say so. That can only be so on a
+/// host without a claim: an earlier release has made the last start, or `data_dir` is new.
+///
+/// # Errors
+/// The directory may be newer than the snapshot, so a person decides.
+pub(crate) fn is_newer_than(
+    newest: &Snapshot,
+    settings: &Settings,
+    directory: &Directory,
+) -> Result<bool, DataError> {
+    let (last, record) = (LastStart::read(settings, directory), directory.record());
+    if settings.is_volume
+        || last.as_ref().is_some_and(|last| last.claim.is_some())
+        || record.as_ref().is_some_and(Record::is_interrupted)
+        || !directory.has_content()?
+    {
+        return Ok(false);
+    }
+    let written = SystemTime::UNIX_EPOCH + Duration::from_millis(newest.time.0);
+    let may_be_its_source = record.is_none_or(|record| !settings.owns(record.cluster))
+        && newest.node == settings.node
+        && Path::new(&newest.content.path) == directory.path
+        && Inode::of(&directory.path).is_some_and(|inode| inode.created <= written);
+    let ran_here = settings.known.as_ref().is_some_and(|known| known.here.is_some());
+    let may_be_newer = match last {
+        Some(_) if may_be_its_source => return Ok(true),
+        Some(_) => ran_here,
+        // A new host may have the name of the old one, and a directory from the image that it was cloned from.
+        None => may_be_its_source,
+    };
+    if !may_be_newer || settings.accepts_loss() {
+        return Ok(false);
+    }
+    Err(DataError::MayBeNewer {
+        workload: settings.workload.clone(),
+        path: directory.path.clone(),
+        snapshot: format!("{} of {}", newest.short_id(), for_people(newest.time)),
+        keep: Record::of(settings).command_that_writes(&directory.path),
+    })
+}
+
 fn remember(settings: &Settings, directory: &Directory) -> Result<(), DataError> {
     let Some(file) = LastStart::file(settings) else { return Ok(()) };
     // The mount of a volume ends with the volume, and isn't missing then.
@@ -128,7 +169,6 @@ pub(crate) fn missing_mount(settings: &Settings, directory: &Directory) -> Optio
 mod tests {
     use super::*;
     use cluster_core::ids::Generation;
-    use std::time::Duration;
 
     #[test]
     fn stored_files_are_read() {

@@ -59,7 +59,12 @@ pub(crate) fn restore_by_records(settings: &Settings) -> Result<Restored, DataEr
     let wanted = snapshots
         .into_iter()
         .take_while(|snapshot| !has_data || is_newer(snapshot, found.as_ref(), settings));
-    let wanted = Listing { snapshots: wanted.collect(), damage };
+    let mut wanted = Listing { snapshots: wanted.collect(), damage };
+    if let Some(newest) = wanted.snapshots.first()
+        && last_start::is_newer_than(newest, settings, &directory)?
+    {
+        wanted.snapshots.clear();
+    }
     match restore_newest(&restic, &directory, wanted) {
         Ok(Some(restored)) => return Ok(restored),
         Ok(None) => {}

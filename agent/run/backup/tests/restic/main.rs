@@ -53,6 +53,8 @@ const GROUPS: &[Group] = &[
             ("two_nodes_can_create_a_repository_at_once", generations::two_nodes_at_once),
             ("known_data_is_kept_or_put_back", starts::known_data_is_kept_or_put_back),
             ("a_directory_without_its_record_keeps_its_data", records::a_directory_keeps_its_data),
+            ("a_directory_that_release_0_4_started_keeps_its_data", records::after_a_start_by_release_0_4),
+            ("a_new_agent_asks_before_it_replaces_a_directory", records::with_a_new_data_dir),
             ("an_ordered_restore_is_not_repeated", records::an_ordered_restore_is_not_repeated),
             ("only_a_new_volume_gets_a_snapshot", records::only_a_volume_that_never_served_gets_a_snapshot),
             ("a_replaced_disk_is_noticed", starts::a_replaced_disk_is_noticed),

@@ -2,9 +2,11 @@
 
 use crate::site::{Site, is_empty};
 use cluster_core::ids::Generation;
-use holdfast_backup::{Known, Restored, Settings, backup, keep_volume, restore_if_needed, restore_once};
+use holdfast_backup::{
+    DataError, Known, Restored, Settings, backup, keep_volume, restore_if_needed, restore_once,
+};
 use rustix::fs::{XattrFlags, removexattr, setxattr};
-use std::fs;
+use std::{fs, process::Command};
 
 const ATTRIBUTE: &str = "user.holdfast";
 /// None, that of an old copy of the directory, and those of other workloads.
@@ -53,6 +55,63 @@ pub fn a_directory_keeps_its_data() {
     fs::rename(site.data("a"), site.dir.path().join("removed")).unwrap();
     site.write("a", "file", "as the package made it");
     restore_if_needed(&settings(&site, "a", 9, Some(6))).unwrap();
+    assert_eq!(site.read("a", "file"), "saved");
+}
+
+/// Leaves what a start of release 0.4 has left in the state directory.
+fn start_as_release_0_4(settings: &Settings) {
+    let dir = settings.state_dir.as_ref().unwrap();
+    fs::create_dir_all(dir).unwrap();
+    let json = serde_json::json!({ "path": settings.path, "mount_point": "/" });
+    fs::write(dir.join("web.0.mount"), json.to_string()).unwrap();
+}
+
+/// Returns the command that the refusal names for keeping the directory.
+fn refused(settings: &Settings) -> String {
+    match restore_if_needed(settings) {
+        Err(DataError::MayBeNewer { keep, .. }) => keep,
+        other => panic!("{other:?}"),
+    }
+}
+
+pub fn after_a_start_by_release_0_4() {
+    let site = site_with_snapshot();
+    site.write("a", "file", "newest");
+    // The second has no knowledge of the cluster, as a restart in the first placement of a workload.
+    for (generation, here) in [(2, Some(1)), (3, None)] {
+        let next = settings(&site, "a", generation, here);
+        start_as_release_0_4(&next);
+        copy_record(&site, "a", None);
+        let restored = restore_if_needed(&next).unwrap();
+        assert_eq!((restored, site.read("a", "file").as_str()), (Restored::Current, "newest"));
+    }
+    // No snapshot shows that this is the directory with which the instance ran.
+    let next = settings(&site, "b", 5, Some(4));
+    start_as_release_0_4(&next);
+    site.write("b", "file", "newest");
+    refused(&next);
+    assert_eq!(site.read("b", "file"), "newest");
+}
+
+pub fn with_a_new_data_dir() {
+    let site = site_with_snapshot();
+    site.write("a", "file", "newest");
+    let new_agent = |generation| {
+        let settings = settings(&site, "a", generation, None);
+        let _missing = fs::remove_dir_all(settings.state_dir.as_ref().unwrap());
+        settings
+    };
+    copy_record(&site, "a", None);
+    refused(&new_agent(2));
+    // Refusing it again changes nothing.
+    let keep = refused(&new_agent(3));
+    assert!(Command::new("sh").args(["-c", &keep]).status().unwrap().success(), "{keep}");
+    let restored = restore_if_needed(&new_agent(4)).unwrap();
+    assert_eq!((restored, site.read("a", "file").as_str()), (Restored::Current, "newest"));
+
+    copy_record(&site, "a", None);
+    let known = Some(Known { accept_loss: true, ..Known::default() });
+    restore_if_needed(&Settings { known, ..new_agent(5) }).unwrap();
     assert_eq!(site.read("a", "file"), "saved");
 }
 
