@@ -115,7 +115,8 @@ mod tests {
     use holdfast_config::Context;
 
     fn settings(data_dir: &Path, more: &str) -> AgentConfig {
-        let text = format!("name = 'a'\ndata_dir = {data_dir:?}\nlisten.grpc = '127.0.0.1:1'\n{more}");
+        // `await_start` answers for this port until the process ends, so no other test may expect silence there.
+        let text = format!("name = 'a'\ndata_dir = {data_dir:?}\nlisten.grpc = '127.0.0.1:7'\n{more}");
         holdfast_config::load_text(Path::new("a.toml"), &text, &Context::default()).unwrap()
     }
 
