@@ -27,8 +27,10 @@ pub fn restore_if_needed(settings: &Settings) -> Result<Restored, DataError> {
     directory.restrict_copies();
     // A person may have renamed a replaced copy to the data directory.
     access::release(&directory.path).map_err(DataError::io("change the owner of", &directory.path))?;
-    let known = &settings.known.clone().unwrap_or_default();
-    last_start::around(settings, || Start { settings, known, directory }.run())
+    last_start::around(settings, || match &settings.known {
+        Some(known) => Start { settings, known, directory }.run(),
+        None => restore_by_records(settings),
+    })
 }
 
 struct Start<'a> {
