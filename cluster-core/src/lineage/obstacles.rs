@@ -5,7 +5,6 @@ use crate::{
     text::{
         Text,
         catalogue::{general, volumes},
-        shell_word,
     },
     time::{WallTime, date_and_time},
 };
@@ -47,12 +46,18 @@ impl Decision {
 fn choices(service: &str, candidates: &[Candidate]) -> Text {
     let choice = |Candidate { host, path, bytes, modified_s, source: _ }: &Candidate| {
         let command =
-            format!("holdfast data choose {service} {} {} --accept-loss", shell_word(host), shell_word(path));
+            format!("holdfast data choose {service} {} {} --accept-loss", quoted(host), quoted(path));
         let Some(seconds) = modified_s else { return volumes::EMPTY_CHOICE.with(&[&command]) };
         let written = date_and_time(WallTime(u64::try_from(*seconds).unwrap_or(0).saturating_mul(1_000)));
         volumes::CHOICE.with(&[path, host, &size(*bytes), &written, &command])
     };
     general::STATEMENTS.join(&candidates.iter().take(CANDIDATES_NAMED).map(choice).collect::<Vec<_>>())
+}
+
+/// As one word for a shell.
+fn quoted(word: &str) -> String {
+    let is_plain = |character: char| character.is_ascii_alphanumeric() || "/._-".contains(character);
+    if word.chars().all(is_plain) { word.to_owned() } else { format!("'{}'", word.replace('\'', "'\\''")) }
 }
 
 fn size(bytes: u64) -> String {

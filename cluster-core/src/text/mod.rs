@@ -23,13 +23,6 @@ use catalogue::general;
 use core::{borrow::Borrow, cmp::Ordering, fmt, ops::Deref};
 use encoding::Kind;
 
-/// As one word for a shell.
-#[must_use]
-pub fn shell_word(word: &str) -> String {
-    let is_plain = |character: char| character.is_ascii_alphanumeric() || "/._-".contains(character);
-    if word.chars().all(is_plain) { word.to_owned() } else { format!("'{}'", word.replace('\'', "'\\''")) }
-}
-
 /// A text in English, and the templates and values that it was made from.
 ///
 /// A text that is converted from a string has no id, and is never translated. Texts are equal if their English

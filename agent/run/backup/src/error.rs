@@ -87,13 +87,6 @@ pub enum DataError {
         lost: String,
         why: String,
     },
-    MayBeNewer {
-        workload: String,
-        path: PathBuf,
-        snapshot: String,
-        /// The command that keeps the directory.
-        keep: String,
-    },
     StartsDamaged {
         workload: String,
         damage: Box<Self>,
@@ -178,9 +171,6 @@ impl ToText for DataError {
             }
             Self::WouldLose { workload, from, lost, why } => {
                 backups::WOULD_LOSE.with(&[workload, from, lost, why])
-            }
-            Self::MayBeNewer { workload, path, snapshot, keep } => {
-                backups::MAY_BE_NEWER.with(&[workload, &path.display(), snapshot, keep])
             }
             Self::StartsDamaged { workload, damage } => backups::STARTS_DAMAGED.with(&[workload, damage]),
             Self::NewestDamaged { damage } => backups::NEWEST_DAMAGED.with(&[damage]),

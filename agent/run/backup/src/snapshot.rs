@@ -5,6 +5,7 @@
 //!
 //! Snapshots of data that a move left behind have `left=GENERATION` and `left-index=INDEX` instead of the first two.
 //! That of a replaced copy has `access=UID:GID:MODE`. `owners.rs` has the tags for the names of owners.
+//! `source=NUMBER` identifies the directory itself (`last_start.rs`). Releases up to 0.4 wrote no such tag.
 //! `format=tar-1` marks an archive (`archive.rs`). A snapshot without a format is a directory.
 
 use crate::{
@@ -24,6 +25,7 @@ use std::{cmp::Reverse, ops::Not};
 pub(crate) const VERIFIED: &str = "verified";
 pub(crate) const SPARSE: &str = "sparse";
 pub(crate) const ACCESS: &str = "access";
+pub(crate) const SOURCE: &str = "source";
 pub(crate) const FORMAT: &str = "format";
 const AFTER_CRASH: &str = "after-crash";
 /// The placement whose data this snapshot became again. What was written before that placement is older.
@@ -70,6 +72,8 @@ pub(crate) struct Content {
     pub owners: Option<Names>,
     /// The directory's own owner and mode, if the snapshot was written of a replaced copy.
     pub access: Option<Access>,
+    /// The identity of the directory.
+    pub source: Option<u32>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -194,6 +198,7 @@ impl Listed {
                 tree: self.tree,
                 owners: Names::from_tags(&tags),
                 access: value(ACCESS).and_then(Access::parse),
+                source: value(SOURCE).and_then(|text| text.parse().ok()),
             }),
             node: self.hostname,
             former_ids: values(FORMER_ID).map(str::to_owned).chain(self.original).collect(),

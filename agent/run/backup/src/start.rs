@@ -95,9 +95,9 @@ impl Start<'_> {
         if let Some(damage) = &damage {
             output::print(&damage.to_string());
         }
-        let is_newer = |newest| last_start::is_newer_than(newest, self.settings, &self.directory);
+        let is_its_source = |newest| last_start::is_source_of(newest, self.settings, &self.directory);
         if (self.known.here.is_none() && self.is_complete(&snapshots) && self.is_current(&snapshots)?)
-            || snapshots.first().map_or(Ok(false), is_newer)?
+            || snapshots.first().map_or(Ok(false), is_its_source)?
         {
             self.directory.claim(Record::of(self.settings))?;
             return Ok(Restored::Current);

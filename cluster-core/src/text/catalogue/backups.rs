@@ -56,6 +56,4 @@ templates! {
     3742 HOOK_TIMEOUT "didn't finish within {0} and was killed"
     3743 DIRECTORY_EMPTY "its data directory is empty"
     3744 VIEW_FAILED "no snapshot was written, because the frozen view of {0} has failed: {1}"
-    3745 MAY_BE_NEWER "{1} may have newer data than the snapshot {2}: keep it with `{3}` and `holdfast workload start \
-        {0}`, or replace it with `holdfast workload start {0} --accept-loss`"
 }

@@ -3,7 +3,6 @@
 use super::token::{TokenRole, with_key};
 use crate::{client::CliClient, error::CliError, session::Session};
 use clap::{Args, Subcommand};
-use cluster_core::text::shell_word;
 use holdfast_certificates::{
     authority::new_key,
     credentials::{is_issued_by_any, is_old as is_old_at, renews},
@@ -136,12 +135,18 @@ async fn issue(session: &Session, args: IssueArgs) -> Result<(), CliError> {
     let report = serde_json::json!({ "ca": &ca, "cert": &cert, "key": &key, "address": &agent });
     session.report(&report, |_| {
         let lasts = args.lasts.map(|lasts| format!(" for {lasts}")).unwrap_or_default();
-        let [ca, cert, key] = [&ca, &cert, &key].map(|path| shell_word(path));
+        let [ca, cert, key] = [&ca, &cert, &key].map(|path| quoted(path));
         format!(
             "{name} can connect with these files{lasts}. Copy them, and set:\n  export HOLDFAST_ADDR={agent} \
              HOLDFAST_CA={ca} HOLDFAST_CERT={cert} HOLDFAST_KEY={key}\n"
         )
     })
+}
+
+/// The path as a shell reads it.
+fn quoted(path: &str) -> String {
+    let is_plain = path.chars().all(|c| c.is_ascii_alphanumeric() || "/._-+@".contains(c));
+    if is_plain { path.to_owned() } else { format!("'{}'", path.replace('\'', "'\\''")) }
 }
 
 /// Replaces the files by a new certificate.

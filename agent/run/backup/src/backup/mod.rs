@@ -103,6 +103,10 @@ pub fn last_backup(settings: &Settings) -> Result<Option<Snapshot>, DataError> {
         return Ok(None);
     };
     let directory = Directory::find(settings)?;
+    // The instance may have failed because its start refused this directory. Another host would then start with it.
+    if settings.after_crash && directory.has_content()? && !last_start::was_used(settings, &directory)? {
+        return Err(DataError::NoGeneration { path: directory.path, generation: settings.generation });
+    }
     let written = write_last(settings, &directory);
     let found = directory.record();
     // What is at the mount point of a missing disk isn't the data.

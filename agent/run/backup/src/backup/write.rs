@@ -3,7 +3,7 @@
 use super::file_errors::FileErrors;
 use crate::{
     DataError, Snapshot,
-    directory::{Directory, access::Access},
+    directory::{Directory, access::Access, last_start},
     output::{self, Progress},
     restic::{
         Restic,
@@ -11,7 +11,7 @@ use crate::{
         process::{Event, Job},
     },
     restore::{owners::Names, sparse},
-    snapshot::{ACCESS, SPARSE, VERIFIED},
+    snapshot::{ACCESS, SOURCE, SPARSE, VERIFIED},
 };
 use cluster_core::text::ToText;
 use jiff::Timestamp;
@@ -69,7 +69,7 @@ pub(crate) fn write(
     tags: &str,
     source: Source,
 ) -> Result<Summary, DataError> {
-    let tags = &format!("{tags},{}", owner_tags(restic, directory));
+    let tags = &format!("{tags},{}", directory_tags(restic, directory));
     match try_write(restic, directory, tags, source, Format::Json) {
         Err(DataError::Unreadable { cause: None, path }) => {
             output::print(&format!("{path} can't be read, perhaps because it is changing: trying again"));
@@ -79,11 +79,12 @@ pub(crate) fn write(
     }
 }
 
-/// The tags that let a restore give the files to the right users.
-fn owner_tags(restic: &Restic<'_>, directory: &Directory) -> String {
+/// The tags that let a restore give the files to the right users, and recognise the directory.
+fn directory_tags(restic: &Restic<'_>, directory: &Directory) -> String {
     let original = Access::original(&directory.path);
     let mut tags = Names::in_directory(restic.settings, &directory.path, original).tags();
     tags.extend(original.map(|access| format!("{ACCESS}={access}")));
+    tags.extend(last_start::identity(directory).map(|identity| format!("{SOURCE}={identity}")));
     tags.join(",")
 }
 

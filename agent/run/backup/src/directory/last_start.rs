@@ -4,7 +4,7 @@
 //! after `rsync -X`: without its record, the newest data would look like a stranger's.
 
 use super::{Directory, record::Record};
-use crate::{DataError, Settings, Snapshot, output, snapshot::for_people};
+use crate::{DataError, Settings, Snapshot, output};
 use holdfast_common::{files, mounts};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -100,45 +100,45 @@ fn repair_record(settings: &Settings, directory: &Directory) -> Result<(), DataE
     directory.write_record(&Record { began_empty: false, saved: None, ..record })
 }
 
-/// Whether the directory must stay in the place of `newest`, although its record doesn't say so. That can only be so on a
-/// host without a claim: an earlier release has made the last start, or `data_dir` is new.
-///
-/// # Errors
-/// The directory may be newer than the snapshot, so a person decides.
-pub(crate) fn is_newer_than(
-    newest: &Snapshot,
+/// Names this directory on this machine, for the tags of its snapshots. A clone of the machine gets another id.
+pub(crate) fn identity(directory: &Directory) -> Option<u32> {
+    let machine = fs::read_to_string("/etc/machine-id").ok().filter(|id| !id.trim().is_empty())?;
+    let Inode { number, created, .. } = Inode::of(&directory.path)?;
+    let created_ns = created.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_nanos();
+    Some(crc32c::crc32c(format!("{} {number} {created_ns}", machine.trim()).as_bytes()))
+}
+
+/// Whether the snapshot was written of this directory, which has lost its record since. That decides on a host without a
+/// claim: its `data_dir` is new, or an earlier release has made the last start.
+pub(crate) fn is_source_of(
+    snapshot: &Snapshot,
     settings: &Settings,
     directory: &Directory,
 ) -> Result<bool, DataError> {
-    let (last, record) = (LastStart::read(settings, directory), directory.record());
+    let last = LastStart::read(settings, directory);
     if settings.is_volume
         || last.as_ref().is_some_and(|last| last.claim.is_some())
-        || record.as_ref().is_some_and(Record::is_interrupted)
+        || directory.record().is_some_and(|record| settings.owns(record.cluster))
         || !directory.has_content()?
     {
         return Ok(false);
     }
-    let written = SystemTime::UNIX_EPOCH + Duration::from_millis(newest.time.0);
-    let may_be_its_source = record.is_none_or(|record| !settings.owns(record.cluster))
-        && newest.node == settings.node
-        && Path::new(&newest.content.path) == directory.path
-        && Inode::of(&directory.path).is_some_and(|inode| inode.created <= written);
-    let ran_here = settings.known.as_ref().is_some_and(|known| known.here.is_some());
-    let may_be_newer = match last {
-        Some(_) if may_be_its_source => return Ok(true),
-        Some(_) => ran_here,
-        // A new host may have the name of the old one, and a directory from the image that it was cloned from.
-        None => may_be_its_source,
-    };
-    if !may_be_newer || settings.accepts_loss() {
-        return Ok(false);
-    }
-    Err(DataError::MayBeNewer {
-        workload: settings.workload.clone(),
-        path: directory.path.clone(),
-        snapshot: format!("{} of {}", newest.short_id(), for_people(newest.time)),
-        keep: Record::of(settings).command_that_writes(&directory.path),
+    let Some(inode) = Inode::of(&directory.path) else { return Ok(false) };
+    let written = SystemTime::UNIX_EPOCH + Duration::from_millis(snapshot.time.0);
+    Ok(match snapshot.content.source {
+        // A disk that was set back has no later change.
+        Some(source) => {
+            identity(directory) == Some(source) && inode.changed_s >= (snapshot.time.0 / 1_000).cast_signed()
+        }
+        // A name alone proves nothing: a new host may have it, and a directory from the image that it was cloned from.
+        None => last.is_some() && snapshot.node == settings.node && inode.created <= written,
     })
+}
+
+/// Whether the directory is one that an instance has used, and not another one in its place.
+pub(crate) fn was_used(settings: &Settings, directory: &Directory) -> Result<bool, DataError> {
+    repair_record(settings, directory)?;
+    Ok(directory.record().is_some())
 }
 
 fn remember(settings: &Settings, directory: &Directory) -> Result<(), DataError> {

@@ -7,7 +7,6 @@
 use crate::{DataError, Settings, Snapshot};
 use cluster_core::{
     ids::{ClusterId, Generation},
-    text::shell_word,
     time::WallTime,
 };
 use rustix::{
@@ -99,16 +98,6 @@ impl Record {
         let found: InFile = serde_json::from_slice(&fs::read(file).ok()?).ok()?;
         let inode = fs::metadata(directory).ok()?.ino();
         (found.inode == inode).then_some(found.record)
-    }
-
-    /// The shell command with which a person puts this record on a directory.
-    pub fn command_that_writes(&self, directory: &Path) -> String {
-        let json = serde_json::to_string(self).unwrap_or_default();
-        format!(
-            "setfattr -n {ATTRIBUTE} -v {} {}",
-            shell_word(&json),
-            shell_word(&directory.to_string_lossy())
-        )
     }
 
     pub fn write(&self, directory: &Path, file: &Path) -> Result<(), DataError> {

@@ -61,7 +61,7 @@ pub(crate) fn restore_by_records(settings: &Settings) -> Result<Restored, DataEr
         .take_while(|snapshot| !has_data || is_newer(snapshot, found.as_ref(), settings));
     let mut wanted = Listing { snapshots: wanted.collect(), damage };
     if let Some(newest) = wanted.snapshots.first()
-        && last_start::is_newer_than(newest, settings, &directory)?
+        && last_start::is_source_of(newest, settings, &directory)?
     {
         wanted.snapshots.clear();
     }

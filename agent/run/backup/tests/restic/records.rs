@@ -3,10 +3,11 @@
 use crate::site::{Site, is_empty};
 use cluster_core::ids::Generation;
 use holdfast_backup::{
-    DataError, Known, Restored, Settings, backup, keep_volume, restore_if_needed, restore_once,
+    DataError, Known, Restored, Settings, backup, keep_volume, last_backup, list, restore_if_needed,
+    restore_once,
 };
 use rustix::fs::{XattrFlags, removexattr, setxattr};
-use std::{fs, process::Command};
+use std::fs;
 
 const ATTRIBUTE: &str = "user.holdfast";
 /// None, that of an old copy of the directory, and those of other workloads.
@@ -66,16 +67,24 @@ fn start_as_release_0_4(settings: &Settings) {
     fs::write(dir.join("web.0.mount"), json.to_string()).unwrap();
 }
 
-/// Returns the command that the refusal names for keeping the directory.
-fn refused(settings: &Settings) -> String {
-    match restore_if_needed(settings) {
-        Err(DataError::MayBeNewer { keep, .. }) => keep,
-        other => panic!("{other:?}"),
-    }
+/// Makes the newest snapshot one of release 0.4.
+fn remove_source_tag(site: &Site) {
+    let all: serde_json::Value =
+        serde_json::from_slice(&site.restic(&["snapshots", "--json"]).stdout).unwrap();
+    let mut tags = all[0]["tags"].as_array().unwrap().iter().map(|tag| tag.as_str().unwrap());
+    let tag = tags.find(|tag| tag.starts_with("source=")).expect("/etc/machine-id has an id");
+    assert!(site.restic(&["tag", "--remove", tag]).status.success());
+}
+
+fn with_a_new_agent(site: &Site, generation: u64) -> Settings {
+    let settings = settings(site, "a", generation, None);
+    let _missing = fs::remove_dir_all(settings.state_dir.as_ref().unwrap());
+    settings
 }
 
 pub fn after_a_start_by_release_0_4() {
     let site = site_with_snapshot();
+    remove_source_tag(&site);
     site.write("a", "file", "newest");
     // The second has no knowledge of the cluster, as a restart in the first placement of a workload.
     for (generation, here) in [(2, Some(1)), (3, None)] {
@@ -85,34 +94,46 @@ pub fn after_a_start_by_release_0_4() {
         let restored = restore_if_needed(&next).unwrap();
         assert_eq!((restored, site.read("a", "file").as_str()), (Restored::Current, "newest"));
     }
-    // No snapshot shows that this is the directory with which the instance ran.
-    let next = settings(&site, "b", 5, Some(4));
+    // On a new host, it may be the directory of a package.
+    copy_record(&site, "a", None);
+    restore_if_needed(&with_a_new_agent(&site, 4)).unwrap();
+    assert_eq!(site.read("a", "file"), "saved");
+
+    fs::rename(site.data("a"), site.dir.path().join("removed")).unwrap();
+    site.write("a", "file", "as the package made it");
+    let next = settings(&site, "a", 5, Some(4));
     start_as_release_0_4(&next);
-    site.write("b", "file", "newest");
-    refused(&next);
-    assert_eq!(site.read("b", "file"), "newest");
+    restore_if_needed(&next).unwrap();
+    assert_eq!(site.read("a", "file"), "saved");
 }
 
 pub fn with_a_new_data_dir() {
     let site = site_with_snapshot();
     site.write("a", "file", "newest");
-    let new_agent = |generation| {
-        let settings = settings(&site, "a", generation, None);
-        let _missing = fs::remove_dir_all(settings.state_dir.as_ref().unwrap());
-        settings
-    };
-    copy_record(&site, "a", None);
-    refused(&new_agent(2));
-    // Refusing it again changes nothing.
-    let keep = refused(&new_agent(3));
-    assert!(Command::new("sh").args(["-c", &keep]).status().unwrap().success(), "{keep}");
-    let restored = restore_if_needed(&new_agent(4)).unwrap();
-    assert_eq!((restored, site.read("a", "file").as_str()), (Restored::Current, "newest"));
-
-    copy_record(&site, "a", None);
-    let known = Some(Known { accept_loss: true, ..Known::default() });
-    restore_if_needed(&Settings { known, ..new_agent(5) }).unwrap();
+    for generation in [2, 3] {
+        copy_record(&site, "a", None);
+        let restored = restore_if_needed(&with_a_new_agent(&site, generation)).unwrap();
+        assert_eq!((restored, site.read("a", "file").as_str()), (Restored::Current, "newest"));
+    }
+    fs::rename(site.data("a"), site.dir.path().join("removed")).unwrap();
+    site.write("a", "file", "as the package made it");
+    restore_if_needed(&with_a_new_agent(&site, 4)).unwrap();
     assert_eq!(site.read("a", "file"), "saved");
+}
+
+pub fn a_refused_directory_is_not_saved() {
+    let site = site_with_snapshot();
+    restore_if_needed(&settings(&site, "a", 2, Some(1))).unwrap();
+    let failed = Settings { after_crash: true, ..settings(&site, "a", 2, Some(2)) };
+    copy_record(&site, "a", None);
+    assert!(last_backup(&failed).unwrap().is_some());
+
+    fs::rename(site.data("a"), site.dir.path().join("removed")).unwrap();
+    site.write("a", "file", "as the package made it");
+    for _again in 0..2 {
+        assert!(matches!(last_backup(&failed), Err(DataError::NoGeneration { .. })));
+    }
+    assert_eq!(list(&failed).unwrap().len(), 2);
 }
 
 pub fn an_ordered_restore_is_not_repeated() {
