@@ -85,6 +85,17 @@ fn a_cluster_of_its_own_is_reported_and_given_up_only_with_consent() {
 }
 
 #[test]
+fn a_singleton_that_is_killed_at_the_end_of_its_lease_does_not_hold_up_the_join() {
+    let (first, mut second) = (Host::first(""), Host::new());
+    second.start("name = 'n2'");
+    second.until_healthy();
+    let singleton = second.apply_singleton_after("trap '' TERM; ");
+    let (code, said) = second.join(&first, &["--yes"]);
+    assert!(code == 0 && said.starts_with("n2 is a member of cluster default."), "{said}");
+    assert!(!runs(singleton));
+}
+
+#[test]
 fn an_alerting_configuration_is_given_up_only_with_consent() {
     let (first, mut second) = (Host::first(""), Host::new());
     second.start("name = 'n2'");

@@ -134,8 +134,13 @@ impl Host {
 
     /// Applies a singleton that exits when this host's directory is removed. Returns its process id on this machine.
     fn apply_singleton(&mut self) -> u32 {
+        self.apply_singleton_after("")
+    }
+
+    /// The same, with shell commands that it runs first.
+    fn apply_singleton_after(&mut self, commands: &str) -> u32 {
         let dir = self.dir.path().display();
-        let script = format!("echo $$ >{dir}/pid; while [ -d {dir} ]; do sleep 0.2; done");
+        let script = format!("{commands}echo $$ >{dir}/pid; while [ -d {dir} ]; do sleep 0.2; done");
         let file = self.path("one.toml");
         fs::write(&file, format!("[workload.one]\nexec.command = [\"/bin/sh\", \"-c\", {script:?}]\n"))
             .unwrap();

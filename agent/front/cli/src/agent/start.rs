@@ -4,7 +4,7 @@
 use crate::{Entry, access::ca::cluster_of, args::AgentArgs, error::CliError};
 use holdfast_certificates::credentials::{AUTHORITY, DIR, tls_files};
 use holdfast_common::{
-    StorageError,
+    StorageError, children,
     lock::DirLock,
     private::JOINING,
     start_note::{self, Note},
@@ -84,6 +84,8 @@ fn await_start(
             if start_note::set(Note::Waits(why.clone())) {
                 eprintln!("holdfast: {why}");
             }
+            // An agent that has started anew is still the parent of what its guards leave. `join` waits for that to end.
+            children::reap_orphans();
             std::thread::sleep(READ_AGAIN);
         }
         loaded = load();
