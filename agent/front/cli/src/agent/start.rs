@@ -84,7 +84,8 @@ fn await_start(
             if start_note::set(Note::Waits(why.clone())) {
                 eprintln!("holdfast: {why}");
             }
-            // An agent that has started anew is still the parent of what its guards leave. `join` waits for that to end.
+            // `join` restarts the agent with `execve`, so it is still the subreaper of a killed guard's processes. Their
+            // PID namespace can't end until they are reaped, and `join` waits for that.
             children::reap_orphans();
             std::thread::sleep(READ_AGAIN);
         }
@@ -117,7 +118,7 @@ mod tests {
     use holdfast_config::Context;
 
     fn settings(data_dir: &Path, more: &str) -> AgentConfig {
-        // `await_start` answers for this port until the process ends, so no other test may expect silence there.
+        // `await_start` serves a start note for this port until the process exits, so other tests must use another port.
         let text = format!("name = 'a'\ndata_dir = {data_dir:?}\nlisten.grpc = '127.0.0.1:7'\n{more}");
         holdfast_config::load_text(Path::new("a.toml"), &text, &Context::default()).unwrap()
     }

@@ -100,7 +100,7 @@ fn repair_record(settings: &Settings, directory: &Directory) -> Result<(), DataE
     directory.write_record(&Record { began_empty: false, saved: None, ..record })
 }
 
-/// Names this directory on this machine, for the tags of its snapshots. A clone of the machine gets another id.
+/// A checksum of the machine id and the directory's inode, for the snapshot tag `source`. It differs on a cloned machine.
 pub(crate) fn identity(directory: &Directory) -> Option<u32> {
     let machine = fs::read_to_string("/etc/machine-id").ok().filter(|id| !id.trim().is_empty())?;
     let Inode { number, created, .. } = Inode::of(&directory.path)?;
@@ -108,8 +108,8 @@ pub(crate) fn identity(directory: &Directory) -> Option<u32> {
     Some(crc32c::crc32c(format!("{} {number} {created_ns}", machine.trim()).as_bytes()))
 }
 
-/// Whether the snapshot was written of this directory, which has lost its record since. That decides on a host without a
-/// claim: its `data_dir` is new, or an earlier release has made the last start.
+/// Whether the snapshot was written of this directory, which has lost its record since. Always false if the host has a
+/// [`Claim`], which `repair_record` uses instead. It has none with a new `data_dir`, or after a start by release 0.4.
 pub(crate) fn is_source_of(
     snapshot: &Snapshot,
     settings: &Settings,
@@ -126,16 +126,16 @@ pub(crate) fn is_source_of(
     let Some(inode) = Inode::of(&directory.path) else { return Ok(false) };
     let written = SystemTime::UNIX_EPOCH + Duration::from_millis(snapshot.time.0);
     Ok(match snapshot.content.source {
-        // A disk that was set back has no later change.
+        // Removing the record updates the ctime. An older ctime means that the disk was rolled back.
         Some(source) => {
             identity(directory) == Some(source) && inode.changed_s >= (snapshot.time.0 / 1_000).cast_signed()
         }
-        // A name alone proves nothing: a new host may have it, and a directory from the image that it was cloned from.
+        // Without the tag, this agent must have started the instance before: a new host may reuse the node's name.
         None => last.is_some() && snapshot.node == settings.node && inode.created <= written,
     })
 }
 
-/// Whether the directory is one that an instance has used, and not another one in its place.
+/// Repairs the record if possible, and returns whether the directory has one. Only directories that an instance has used do.
 pub(crate) fn was_used(settings: &Settings, directory: &Directory) -> Result<bool, DataError> {
     repair_record(settings, directory)?;
     Ok(directory.record().is_some())
