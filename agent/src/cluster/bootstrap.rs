@@ -8,7 +8,7 @@ use crate::input::Input;
 use cluster_core::{
     founding::{Candidate, Effect, Event, Founding, Pledge},
     ids::{ClusterId, Incarnation, NodeId, SetId},
-    ledger::Settings,
+    ledger::{OLDEST_LEVEL, Settings},
     text::{
         Text,
         catalogue::{connections, general, requests, status},
@@ -162,6 +162,10 @@ impl ClusterJoiner {
             } else {
                 taken_since = None;
             }
+            if let Err(refusal) = self.check_versions(&met).await {
+                let _stopping = self.inputs.send(Input::Fatal(refusal.into())).await;
+                return std::future::pending().await;
+            }
             for (address, outcome) in met {
                 let trouble = match outcome {
                     Ok(meeting) => match self.met(meeting, &mut named).await {
@@ -217,6 +221,30 @@ impl ClusterJoiner {
                 }
             }
         }
+    }
+
+    /// Repeats the check of the members' versions, because this host may have had no network at its start.
+    async fn check_versions(
+        &self,
+        met: &[(String, Result<DiscoveryMessage, PeerError>)],
+    ) -> Result<(), Text> {
+        let check = |met: &[(String, Result<DiscoveryMessage, PeerError>)]| {
+            let answers = met.iter().filter_map(|(_, answer)| answer.as_ref().ok());
+            let of_members = answers
+                .filter(|answer| answer.cluster.is_some() && answer.cluster == self.membership.cluster());
+            let others = of_members.filter(|answer| answer.sender.node != self.identity.node);
+            versions::check_members(&others.cloned().collect::<Vec<_>>())
+        };
+        if check(met).is_ok() || self.replica.read(|ledger| ledger.level >= OLDEST_LEVEL) {
+            return Ok(());
+        }
+        // A round stops at the first answer, but another member may show that the cluster has moved on.
+        let (seeds, mine) = (self.seeds.borrow().to_ask.clone(), Arc::new(self.meeting(Vec::new())));
+        check(
+            &discover_all(&self.peers, seeds.into_iter().take(MEET_MAX), &mine, MEET_TIMEOUT)
+                .join_all()
+                .await,
+        )
     }
 
     /// Whether this agent hears no member of its cluster yet, or knows none of its voters. A missing leader alone is no

@@ -8,9 +8,12 @@ use super::{
 use crate::lab::{
     Lab, LabError, process,
     report::{Report, Run},
-    scenario::{THREE_OF_FIVE, in_empty_lab},
+    scenario::{SETTLES, THREE_OF_FIVE, in_empty_lab},
+    wait::wait_until,
 };
 use std::{collections::BTreeSet, fs, path::Path};
+
+const OLDER_MEMBERS: &str = "can't run in one cluster with this version";
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
     let older = older_build(report)?;
@@ -39,7 +42,19 @@ fn upgrade(lab: &mut Lab, older: &Path, round: usize) -> Result<Run, LabError> {
     // After a reboot, only the other hosts run the older build.
     lab.power_off(host)?;
     lab.net().plug(host, true)?;
-    expect_refusal(lab, host, "can't run in one cluster with this version", &mut run)?;
+    expect_refusal(lab, host, OLDER_MEMBERS, &mut run)?;
+    // The same if the network comes up after the agent.
+    lab.power_off(host)?;
+    let starts = |lab: &Lab| {
+        fs::read_to_string(lab.hosts[host].log()).unwrap_or_default().matches("the agent runs").count()
+    };
+    let started = starts(lab);
+    lab.start(host)?;
+    wait_until("the agent to run", SETTLES, || {
+        if starts(lab) > started { Ok(()) } else { Err("it starts".to_owned()) }
+    })?;
+    lab.net().plug(host, true)?;
+    lab.hosts[host].wait_for_end()?;
     lab.power_off(host)?;
     lab.net().plug(host, true)?;
     lab.start_build(host, older)?;
