@@ -7,6 +7,7 @@ use prost::{
     Message,
     bytes::{Buf as _, BufMut as _, Bytes},
 };
+use std::sync::Arc;
 use tonic::{
     Request, Response, Status,
     codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
@@ -75,9 +76,19 @@ impl UnaryService<Bytes> for EncodedMethod {
     type Future = Answering;
 
     fn call(&mut self, request: Request<Bytes>) -> Answering {
-        (self.0)(request)
+        let filter = request.extensions().get::<AnswerFilter>().cloned();
+        let answering = (self.0)(request);
+        let Some(AnswerFilter(filter)) = filter else { return answering };
+        Box::pin(async move {
+            let (metadata, answer, extensions) = answering.await?.into_parts();
+            Ok(Response::from_parts(metadata, filter(answer)?, extensions))
+        })
     }
 }
+
+/// As an extension of a request, it removes from the encoded answer what the client may not see.
+#[derive(Clone)]
+pub struct AnswerFilter(pub Arc<dyn Fn(Bytes) -> Result<Bytes, Status> + Send + Sync>);
 
 pub(crate) fn encode(message: impl Message) -> Bytes {
     message.encode_to_vec().into()

@@ -22,9 +22,9 @@ mod wording;
 pub mod workload;
 
 pub use agent::{
-    AddressChoice, AgentConfig, Context, DEFAULT_DATA_DIR, DnsListen, Join, LastResort, Listen, Network,
-    PORT, PassphraseError, exports_in, fencing_in, load, load_from, load_text, passphrase_in, save_earlier,
-    use_secrets_of, with_port,
+    AddressChoice, AgentConfig, Context, DEFAULT_DATA_DIR, DnsListen, Join, LastResort, Listen, LocalAccess,
+    Network, PORT, PassphraseError, exports_in, fencing_in, load, load_from, load_text, passphrase_in,
+    save_earlier, use_secrets_of, with_port,
 };
 pub use document::{FileError, read, read_from};
 pub use layers::{ConfigError, FlagValue, Origin};

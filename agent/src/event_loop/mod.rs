@@ -26,6 +26,7 @@ mod leadership;
 pub mod lease;
 mod lease_pages;
 mod live;
+mod majority_alert;
 mod observations;
 mod odd_replicas;
 mod peer_streams;
@@ -406,7 +407,7 @@ impl EventLoop {
             }
             let name = &context.identity.name;
             context.replica.read(|ledger| {
-                notes.extend(context.access.notes(name, ledger));
+                notes.extend(context.access.notes(ledger));
                 notes.extend(context.exports.notes(name, ledger));
             });
             notes

@@ -2,8 +2,8 @@
 //! snapshot.
 
 use super::{
-    gossip::Gossip, last_resort::LastResort, leadership::Leadership, live, shortfalls::Shortfalls,
-    signals::Signals, voters::Voters,
+    gossip::Gossip, last_resort::LastResort, leadership::Leadership, live, majority_alert::MajorityAlert,
+    shortfalls::Shortfalls, signals::Signals, voters::Voters,
 };
 use crate::{cluster::follow, context::LoopContext, instances::Instances};
 use cluster_core::{
@@ -35,6 +35,7 @@ pub struct SnapshotPublisher {
     context: Arc<LoopContext>,
     live: watch::Sender<Arc<ClusterSnapshot>>,
     last_resort: LastResort,
+    majority_alert: MajorityAlert,
     seeds: Vec<String>,
     started_at: Instant,
     shortfalls: Shortfalls,
@@ -46,7 +47,7 @@ pub struct SnapshotPublisher {
 }
 
 impl SnapshotPublisher {
-    pub const fn new(
+    pub fn new(
         context: Arc<LoopContext>,
         live: watch::Sender<Arc<ClusterSnapshot>>,
         last_resort: LastResort,
@@ -58,6 +59,7 @@ impl SnapshotPublisher {
             context,
             live,
             last_resort,
+            majority_alert: MajorityAlert::default(),
             seeds,
             shortfalls: Shortfalls::new(now),
             started_at,
@@ -147,6 +149,8 @@ impl SnapshotPublisher {
                 next.leader.is_some(),
                 &instances.host().without_lease(),
             );
+            let me = (context.identity.node, context.identity.name.as_str());
+            context.replica.read(|ledger| self.majority_alert.update(now, clock::wall(), me, &next, ledger));
         }
         self.live.send_replace(Arc::new(next));
     }

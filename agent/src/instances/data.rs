@@ -12,7 +12,6 @@ use holdfast_backup::Settings;
 use holdfast_workload::{
     backups::{self, Backups, Data},
     data::{self, Here},
-    drivers,
     preparations::Preparations,
     unsaved_data::UnsavedData,
 };
@@ -70,7 +69,6 @@ impl DataCare {
         );
         let data = Data {
             settings,
-            variables: drivers::store_variables(&wanted.spec),
             every: Duration::from_millis(wanted.spec.storage.backup()?.every_ms),
             restored: wanted.restore.is_some(),
             reports_start: true,

@@ -25,6 +25,7 @@ impl Instances {
             }
             Effect::Launch(launch) => {
                 let wanted = host.wanted_of(launch.instance)?;
+                self.launches.note(&launch.key, launch.placement.version);
                 let reason =
                     self.guards.launch(&launch, wanted, self.data.settings.get(&launch.key)).err()?;
                 return Some(Event::LaunchFailed(launch.instance, reason));

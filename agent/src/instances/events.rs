@@ -106,7 +106,6 @@ impl Instances {
             DataEvent::StartedFrom(taken_at) => Report::StartedFrom { taken_at },
             DataEvent::Found(newest) => Report::SnapshotFound { newest: Box::new(newest) },
             DataEvent::StartedEmpty => Report::StartedEmpty,
-            DataEvent::Links(links) => Report::DataLinks { links },
         };
         self.step(now, Event::News(instance, report));
     }

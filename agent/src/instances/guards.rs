@@ -99,7 +99,6 @@ impl Guards {
 
     /// `stop_file`: the content of `Settings::stop_file`.
     pub fn stop(&self, instance: InstanceId, timeout: Option<Duration>, stop_file: Option<Vec<u8>>) {
-        let timeout = self.supervisor.stop_timeout(instance).or(timeout);
         let supervisor = self.supervisor.clone();
         let stop = move || {
             let stopped = match timeout {

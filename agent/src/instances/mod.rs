@@ -43,6 +43,7 @@ pub struct Instances {
     servers: servers::Servers,
     addresses: Addresses,
     stored: StoredPlacements,
+    launches: holdfast_probes::data::migrations::Launches,
     reports: mpsc::Sender<Body>,
     findings: watch::Receiver<Findings>,
     /// Rules for well-known messages.

@@ -12,7 +12,6 @@ use holdfast_workload::{
     data::{self, Here},
     databases::{Databases, Download},
     debian_clusters::DebianClusters,
-    drivers,
 };
 use std::{collections::BTreeMap, time::Duration};
 
@@ -34,8 +33,9 @@ impl Servers {
         self.links.retain(|instance| all.contains_key(&instance));
         self.snapshots.clear();
         let is_here =
-            |database: Database<'_>| database.volume().is_none() && database.workload.has_copy_on(here.node);
-        self.debian_clusters.watch(Database::all(ledger).any(is_here));
+            |database: &Database<'_>| database.volume().is_none() && database.workload.has_copy_on(here.node);
+        let databases = Database::all(ledger).filter(is_here).filter(|database| !database.workload.deleted);
+        self.debian_clusters.watch(databases.map(|database| database.spec.path.clone().into()).collect());
         for (instance, orders) in all {
             let Some(database) = host.key_of(instance).and_then(|key| Database::named(ledger, &key.0)) else {
                 continue;
@@ -53,7 +53,6 @@ impl Servers {
 fn snapshots_of(database: &Database<'_>, here: Here<'_>) -> Option<Data> {
     Some(Data {
         settings: data::of_database(database, here)?,
-        variables: drivers::store_variables(&database.workload.spec),
         every: Duration::from_millis(database.spec.backup.as_ref()?.every_ms),
         restored: false,
         reports_start: false,
@@ -68,6 +67,5 @@ fn download_of(database: &Database<'_>, here: Here<'_>) -> Option<Download> {
         order: restore.order,
         snapshot: restore.snapshot.clone(),
         settings: data::of_database(database, here)?,
-        variables: drivers::store_variables(&database.workload.spec),
     })
 }

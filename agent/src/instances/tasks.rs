@@ -89,6 +89,9 @@ pub fn start(
     tasks.spawn_on(holdfast_probes::outdated::watch(local.clone()), &base.requests);
     tasks.spawn_on(holdfast_probes::unreplicated::watch(local.clone()), &base.requests);
     tasks.spawn_on(holdfast_probes::inventory::watch(local.clone()), &base.requests);
+    let launches = holdfast_probes::data::migrations::Launches::default();
+    tasks.spawn_on(holdfast_probes::data::migrations::watch(local.clone(), launches.clone()), &base.requests);
+    tasks.spawn_on(holdfast_workload::timer_runs::watch(local.clone()), &base.requests);
     let setup = Setup {
         node: local.identity.node,
         seed: rand::random(),
@@ -124,6 +127,7 @@ pub fn start(
         servers: Servers::new(Databases::new(local.exe.clone(), server_news, certificates.of_databases)),
         addresses,
         stored,
+        launches,
         reports,
         findings,
         rules,

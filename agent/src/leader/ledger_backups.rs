@@ -8,14 +8,18 @@ use cluster_core::{
     text::Text,
     time::WallTime,
 };
-use holdfast_backup::{Known, KnownSnapshot, LEDGER_FILE, Settings};
+use holdfast_backup::{LEDGER_FILE, Settings};
 use holdfast_common::{clock, files};
-use holdfast_workload::{backups, data, drivers::backup_variables};
+use holdfast_workload::{
+    backups,
+    data::{self, Here},
+};
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-/// The longest pause after an attempt that failed.
+/// The first and the longest pause after an attempt that failed.
+const RETRY_MIN: Duration = Duration::from_secs(5);
 const RETRY_MAX: Duration = Duration::from_secs(300);
 /// The directory in `data_dir` where the file is written before restic stores it.
 const DIRECTORY: &str = "ledger-backup";
@@ -28,6 +32,9 @@ pub struct LedgerBackups {
 /// The latest attempt of this term.
 struct Attempt {
     spec: BackupSpec,
+    /// When the newest backup before it was taken.
+    follows: WallTime,
+    pause: Duration,
     /// No other attempt begins before.
     next: Instant,
     task: AbortOnDropHandle<()>,
@@ -40,21 +47,33 @@ impl LedgerBackups {
             self.attempt = None;
             return;
         };
+        let taken_at = status.newest.as_ref().map(|newest| newest.taken_at).unwrap_or_default();
         let latest = self.attempt.as_ref().filter(|attempt| attempt.spec == *spec);
-        let waits = latest.is_some_and(|latest| !latest.task.is_finished() || Instant::now() < latest.next);
-        let taken_at = status.newest.as_ref().map_or(0, |newest| newest.taken_at.0);
-        if waits || clock::wall().0 < taken_at.saturating_add(spec.every_ms) {
+        let failed = latest.filter(|latest| latest.follows == taken_at);
+        let waits = latest.is_some_and(|latest| !latest.task.is_finished())
+            || failed.is_some_and(|failed| Instant::now() < failed.next);
+        // A restored cluster couldn't open the repositories with a former password.
+        let is_due = clock::wall().0 >= taken_at.0.saturating_add(spec.every_ms)
+            || ledger.backup_password_set_at() > Some(taken_at);
+        if waits || !is_due {
             return;
         }
-        let next = Instant::now() + Duration::from_millis(spec.every_ms).min(RETRY_MAX);
-        let task = AbortOnDropHandle::new(tokio::spawn(back_up(context.clone(), spec.clone())));
-        self.attempt = Some(Attempt { spec: spec.clone(), next, task });
+        let longest = Duration::from_millis(spec.every_ms).min(RETRY_MAX);
+        let pause = failed.map_or(RETRY_MIN, |failed| failed.pause * 2).min(longest);
+        let task = AbortOnDropHandle::new(tokio::spawn(back_up(context.clone())));
+        self.attempt = Some(Attempt {
+            spec: spec.clone(),
+            follows: taken_at,
+            pause,
+            next: Instant::now() + pause,
+            task,
+        });
     }
 }
 
 /// Writes a backup, and the result to the ledger.
-async fn back_up(context: Arc<LoopContext>, spec: BackupSpec) {
-    let body = match store(&context, &spec).await {
+async fn back_up(context: Arc<LoopContext>) {
+    let body = match store(&context).await {
         Ok(Some(newest)) => Body::LedgerBackedUp { newest },
         Ok(None) => return,
         Err(reason) => {
@@ -66,7 +85,7 @@ async fn back_up(context: Arc<LoopContext>, spec: BackupSpec) {
     leader::write(&context.consensus, command, "LedgerBackup").await;
 }
 
-async fn store(context: &Arc<LoopContext>, spec: &BackupSpec) -> Result<Option<Snapshot>, Text> {
+async fn store(context: &Arc<LoopContext>) -> Result<Option<Snapshot>, Text> {
     let parent = context.identity.data_dir.join(DIRECTORY);
     let directory = parent.join(LEDGER_FILE);
     let file = directory.join(LEDGER_FILE);
@@ -75,36 +94,25 @@ async fn store(context: &Arc<LoopContext>, spec: &BackupSpec) -> Result<Option<S
         files::create_dir(&parent)?;
         files::create_dir(&directory)?;
         let (encoded, id) = replica.read(|ledger| {
-            (holdfast_ledger_file::encode(ledger, clock::wall()), ledger.id_offset + ledger.applied.index)
+            (
+                holdfast_ledger_file::encode(&ledger.without_own_passwords(), clock::wall()),
+                ledger.id_offset + ledger.applied.index,
+            )
         });
         files::replace(&path, &[&encoded]).map(|()| (directory, id))
     };
     let written = tokio::task::spawn_blocking(write).await.map_err(|error| error.to_string())?;
     let (directory, id) = written.map_err(|error| error.to_string())?;
-    let (cluster, name) = context
-        .replica
-        .read(|ledger| ledger.cluster.as_ref().map(|cluster| (cluster.id, cluster.name.clone())))
-        .unwrap_or_default();
-    let (path, node) = (directory.to_string_lossy().into_owned(), context.identity.name.clone());
-    // Backups with a higher generation count as newer, whatever the clocks of the leaders say.
-    let generation = Generation(id);
-    let settings = context.replica.read(|ledger| {
-        let newest = ledger.backup.as_ref().and_then(|backup| backup.status.newest.clone());
-        let newest = newest.map(|Snapshot { id, taken_at, .. }| KnownSnapshot {
-            id,
-            taken_at,
-            store: spec.to.clone(),
-        });
-        Settings {
-            generation,
-            former_clusters: data::former_clusters(ledger),
-            lost_hosts: data::lost_hosts(ledger, context.identity.node),
-            known: Some(Known { newest, ..Known::default() }),
-            ..Settings::of_ledger(&name, cluster, spec, path, node)
+    let path = directory.to_string_lossy().into_owned();
+    let settings =
+        context.replica.read(|ledger| data::of_ledger(ledger, path, Here::from(&context.identity)));
+    let stored = match settings {
+        // Backups with a higher generation count as newer, whatever the clocks of the leaders say.
+        Some(settings) => {
+            backups::save(&context.exe, "backup", &Settings { generation: Generation(id), ..settings }).await
         }
-    });
-    let stored =
-        backups::save(&context.exe, "backup", &settings, &backup_variables(spec.password.as_ref())).await;
+        None => Ok(None),
+    };
     // It has the secrets of the ledger, and isn't needed any more.
     if let Err(error) = tokio::task::spawn_blocking(move || files::remove(&file)).await {
         tracing::debug!(%error, "the file with the ledger stays until the next backup");

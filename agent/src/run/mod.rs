@@ -95,8 +95,7 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
         holdfast_keeper_client::start_probing(local).await.map_err(AgentError::Probing)?;
     base.relay(tasks, answers, Input::Probed);
     tasks.spawn(holdfast_secrets::upkeep::run(local.clone(), base.vault.clone()));
-    let local_users = startup.dir.local_access(config, tls.is_some());
-    let access = holdfast_access::start(tasks, local, config, tls, &startup.signer, local_users);
+    let access = holdfast_access::start(tasks, local, config, tls, &startup.signer);
     let (http_security, web_certificate) = holdfast_http::settings::security(config, tls);
     let backend = parts::backend(&base, config, &startup, &cluster, &access, &http_security);
     let export_positions = parts::start_exports(tasks, &base, &backend.exports, &runtimes);

@@ -1,13 +1,16 @@
 //! Real agents on loopback whose data directory has a past: it was copied or moved, or its cluster has another profile
 //! than the agent's file. `join` has hosts that were set up in a wrong order, `drill` has a host that can't
-//! be silenced, `private_mounts` has one that can't keep a volume, and `older_processes` has those of old releases.
+//! be silenced, `private_mounts` has one that can't keep a volume, `older_processes` has those of old releases,
+//! `privacy` has one with credentials, and `updates` one with data and secret files.
 
 #![allow(clippy::unwrap_used, reason = "a test that can't go on fails")]
 
 mod drill;
 mod join;
 mod older_processes;
+mod privacy;
 mod private_mounts;
+mod updates;
 
 use holdfast_common::ports::free_ports;
 use rustix::process::{Pid, Signal, kill_process};

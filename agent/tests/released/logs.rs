@@ -3,8 +3,8 @@
 use crate::released_file;
 use cluster_core::{
     database::volume::Volume,
-    ids::{LogId, RequestId},
-    ledger::{Body, Command, Ledger, Reply},
+    ids::{LogId, NodeId, RequestId},
+    ledger::{Body, Command, Concern, Examination, HostObservation, Ledger, Reply},
 };
 use holdfast_ledger_file::codec;
 use std::fs;
@@ -86,15 +86,21 @@ fn entries_are_written_as_they_were_released() {
 }
 
 /// What feature level 6 adds. The script continues the ledger in `ledger-5.saved`.
-fn bodies_of_level_6() -> Vec<Body> {
-    vec![Body::LevelRaised]
+fn bodies_of_level_6(node: NodeId) -> Vec<Body> {
+    let found = |concern, text: &str| Examination {
+        observations: [("app".to_owned(), vec![HostObservation { concern, text: text.into() }])].into(),
+        ..Examination::default()
+    };
+    let concerns = [Concern::OnlyDatabase, Concern::FailedRun, Concern::ChangedData, Concern::UnchangedData];
+    let examined = concerns.map(|concern| Body::HostExamined { node, found: found(concern, "7") });
+    [Body::LevelRaised].into_iter().chain(examined).collect()
 }
 
 #[test]
 fn a_log_of_level_6_gives_the_same_ledger_after_each_entry() {
     let saved = holdfast_ledger_file::decode(&fs::read(released_file("ledger-5.saved")).unwrap()).unwrap();
     let (mut file, mut ledger) = (vec![0; 4], saved.ledger);
-    for body in bodies_of_level_6() {
+    for body in bodies_of_level_6(*ledger.nodes.keys().next().unwrap()) {
         let (actor, proposed_at) = ("local".to_owned(), ledger.clock);
         let command =
             Command { level: 6, actor, request: RequestId(0), proposed_at, caller: None, content: 0, body };

@@ -113,7 +113,7 @@ impl Compiled {
         }
     }
 
-    fn match_alert(&self, alert: &Alert, warnings: &mut Vec<String>) -> Matched {
+    pub(super) fn match_alert(&self, alert: &Alert, warnings: &mut Vec<String>) -> Matched {
         let mut matched = Matched::default();
         if self.routes.is_empty() && self.inhibits.is_empty() && self.maintenances.is_empty() {
             return matched;

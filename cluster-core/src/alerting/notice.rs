@@ -55,14 +55,24 @@ impl Notice {
     /// `None` if the ledger doesn't have the alert, or if `phase` is `Resolved` and the alert hasn't ended.
     #[must_use]
     pub fn of(ledger: &Ledger, alert: u64, phase: Phase, leader: &str, term: u64) -> Option<Self> {
+        Self::about(ledger, alert.to_string(), ledger.alerts.get(&alert)?, phase, leader, term)
+    }
+
+    pub(super) fn about(
+        ledger: &Ledger,
+        id: String,
+        found: &crate::ledger::Alert,
+        phase: Phase,
+        leader: &str,
+        term: u64,
+    ) -> Option<Self> {
         let cluster = ledger.cluster.as_ref()?;
-        let found = ledger.alerts.get(&alert)?;
         let (ends_at, summary) = match phase {
             Phase::Firing => (None, &found.summary),
             Phase::Resolved => (Some(found.ends_at?), &found.resolution),
         };
         Some(Self {
-            id: alert.to_string(),
+            id,
             version: NOTICE_VERSION,
             status: phase,
             alert: found.name.clone(),

@@ -207,6 +207,7 @@ impl Rules {
         evaluation.failing_services();
         evaluation.slow_stops();
         evaluation.updates();
+        evaluation.failed_timers();
         evaluation.overdue_runs();
         evaluation.addresses();
         evaluation.databases();

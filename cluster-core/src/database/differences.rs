@@ -1,13 +1,25 @@
-//! Warnings about hosts of one database that have different software. They don't lower the health, because each minor
-//! upgrade causes them for a while.
+//! Finds the hosts of one database that have different software or login rules.
 
 use super::Database;
 use crate::{
+    ids::NodeId,
     ledger::ServerSoftware,
     text::{Text, catalogue::databases},
 };
 
 impl Database<'_> {
+    /// The names of the standbys that would admit other clients than the primary does.
+    #[must_use]
+    pub fn standbys_with_other_logins(&self) -> Vec<String> {
+        let logins = |node| self.server(node)?.report()?.software.as_ref()?.logins;
+        let Some((primary, leading)) = self.leading() else { return Vec::new() };
+        let differs = |node: &&NodeId| {
+            logins(**node).zip(logins(primary.node)).is_some_and(|(own, theirs)| own != theirs)
+        };
+        leading.standbys.keys().filter(differs).map(|node| self.ledger.node_name(*node)).collect()
+    }
+
+    /// Warnings about different software. They don't lower the health, because each minor upgrade causes them for a while.
     #[must_use]
     pub fn differences(&self) -> Vec<Text> {
         let known = self.servers().filter_map(|server| {

@@ -26,6 +26,33 @@ pub fn service_of(unit: &str) -> String {
     unit.strip_suffix(".timer").map_or_else(|| unit.to_owned(), |name| format!("{name}.service"))
 }
 
+/// Operators reach a host through these units, or through instances of these templates.
+const UNITS_FOR_LOGINS: [&str; 16] = [
+    "NetworkManager",
+    "amazon-ssm-agent",
+    "dbus",
+    "dbus-broker",
+    "dropbear",
+    "getty",
+    "holdfast",
+    "network",
+    "networking",
+    "openssh",
+    "serial-getty",
+    "ssh",
+    "sshd",
+    "systemd-logind",
+    "systemd-networkd",
+    "tailscaled",
+];
+
+/// Why no workload may have this unit. Holdfast would stop it on each host without an instance.
+#[must_use]
+pub fn why_needed_everywhere(unit: &str) -> Option<Text> {
+    let name = unit.strip_suffix(".service")?.split('@').next()?;
+    UNITS_FOR_LOGINS.contains(&name).then(|| starts::UNIT_FOR_LOGINS.with(&[&unit]))
+}
+
 impl Driver {
     #[must_use]
     pub const fn of_unit(unit: String) -> Self {

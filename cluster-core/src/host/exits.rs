@@ -11,7 +11,7 @@ use crate::{
     diagnosis::advise,
     ids::InstanceId,
     instance::{Advice, Cause, Event as SlotEvent, Exit, Outcome},
-    ledger::{LastWords, Ledger, StopSignal, WorkloadSpec},
+    ledger::{Feature, LastWords, Ledger, Report, StopSignal, WorkloadSpec},
     text::catalogue::starts,
     time::WallTime,
 };
@@ -62,6 +62,9 @@ impl Host {
         let confirmed = left.is_none();
         let ending =
             Ending { last_words, at, left, was_killed_at_stop: self.is_kill_at_stop(&key, &outcome) };
+        if ending.was_killed_at_stop && Feature::SafeDefaults.is_in(self.rules.level) {
+            self.report_of(turn, id, Report::KilledAtStop);
+        }
         self.step_slot_with(turn, &key, SlotEvent::GuardEnded { instance: id, outcome, confirmed }, &ending);
     }
 

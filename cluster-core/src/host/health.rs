@@ -1,6 +1,7 @@
 //! Which instances are healthy. One whose check fails is stopped, and its exit counts as a failure.
 
 use super::{CheckResult, ClientNews, Effect, Host, Notice, Turn, instance::Instance};
+use crate::text::redaction::check_without_credentials;
 use crate::{
     ids::InstanceId,
     instance::Event as SlotEvent,
@@ -66,7 +67,7 @@ impl Host {
             || wanted
                 .is_none_or(|wanted| wanted.spec.checks.iter().any(|known| known.probe.to_string() == check));
         let starting = starting || is_excused || is_on_trial;
-        let why = records::CHECK_FAILED.with(&[&check, &output]);
+        let why = records::CHECK_FAILED.with(&[&check_without_credentials(&check), &output]);
         self.report_of(turn, id, Report::Checked { check, passing, output, starting, passed_ms_ago });
 
         let is_failure = !passing && !starting && restarts && self.generation_of(id).is_some();

@@ -9,6 +9,7 @@
 use super::{Key, health::Health, memory_kills::Kills, servers::Server};
 use crate::{
     ids::LeaseEpoch,
+    ledger::RecoverySpec,
     text::Text,
     time::{Instant, WallTime},
 };
@@ -70,6 +71,8 @@ pub(super) struct Instance {
     state: State,
     /// Its guard freezes it without this lease.
     pub pauses_without: Option<LeaseEpoch>,
+    /// The newest settings for the stop of a process. They may be newer than the version that it runs.
+    pub stop_settings: Option<RecoverySpec>,
     pub health: Health,
     pub kills: Kills,
     pub server: Server,
@@ -96,6 +99,7 @@ impl Instance {
             origin,
             state,
             pauses_without: None,
+            stop_settings: None,
             health: Health::default(),
             kills: Kills::default(),
             server: Server::default(),

@@ -13,7 +13,7 @@ const SUCCESSORS_STOP_WITHIN: Duration = Duration::from_secs(30);
 
 impl Host {
     /// Tells the guards of processes how they are stopped by now. A change of that restarts no instance.
-    pub(super) fn update_stop_settings(&self, turn: &mut Turn<'_>, ledger: &Ledger) {
+    pub(super) fn update_stop_settings(&mut self, turn: &mut Turn<'_>, ledger: &Ledger) {
         for (key, placement) in instances_here(ledger, self.node) {
             // An instance that waits for its replacement keeps the settings that it has.
             if let Some(workload) =
@@ -25,6 +25,7 @@ impl Host {
             {
                 // The signal of another version may be meant for another program.
                 let sets_signal = live.version == placement.version;
+                self.instance_mut(instance).stop_settings = Some(workload.spec.recovery);
                 turn.emit(Effect::SetStop { instance, recovery: workload.spec.recovery, sets_signal });
             }
         }
@@ -107,7 +108,15 @@ impl Host {
         // The client process of an engine needs a little longer than the service.
         let of_process =
             self.wanted_of(id).filter(|wanted| wanted.spec.driver.capabilities().runs_host_command);
-        let timeout = of_process.map(|wanted| Duration::from_millis(wanted.spec.recovery.stop_timeout_ms));
+        let has_failed = self.key_of(id).is_some_and(|key| self.slots[key].machine.is_stopping_unhealthy());
+        let settings = self.instances[&id].stop_settings.or(of_process.map(|wanted| wanted.spec.recovery));
+        let timeout = settings.map(|settings| {
+            Duration::from_millis(if has_failed {
+                settings.stop_timeout_ms
+            } else {
+                settings.planned_stop_of_process_ms()
+            })
+        });
         turn.emit(Effect::Stop { instance: id, timeout, last_snapshot: self.last_snapshot(id) });
     }
 

@@ -392,6 +392,12 @@ impl Slot {
         }
     }
 
+    /// Whether the instance is being stopped for a failed check.
+    #[must_use]
+    pub const fn is_stopping_unhealthy(&self) -> bool {
+        self.unhealthy.is_some()
+    }
+
     fn stop_unhealthy(&mut self, instance: InstanceId, why: Text, effects: &mut Vec<Effect>) {
         let live = self.live.filter(|live| live.instance == instance && !live.unproven);
         if self.unhealthy.is_none()

@@ -82,6 +82,7 @@ impl Ledger {
         self.regroup_after(&command.body);
         self.record_arrivals(&entry);
         self.migrate_after_entry(raised, &entry);
+        self.note_expected_failover();
         self.record_interruptions(&entry);
         self.record_start_waits();
         self.workloads.update_index(at.index);
@@ -197,6 +198,7 @@ impl Ledger {
             }
             Body::SnapshotsGone { workload, index } => self.snapshots_gone(entry, workload, *index),
             Body::StoreTakenOver { cluster } => self.store_taken_over(entry, *cluster),
+            Body::BackupPasswordChanged { of, change } => self.backup_password_changed(entry, of, change),
             Body::AgentStops { node, session } => self.agent_stops(entry, *node, *session),
             Body::RoleChanged { name, change } => self.role_changed(entry, name, change),
             Body::NodeStops { node } => self.node_stops(entry, *node),

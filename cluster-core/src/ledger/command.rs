@@ -420,6 +420,11 @@ pub enum Body {
     StoreTakenOver {
         cluster: ClusterId,
     },
+    /// Feature level 6.
+    BackupPasswordChanged {
+        of: super::BackupOf,
+        change: super::PasswordChange,
+    },
     /// Feature level 3.
     RoleChanged {
         name: String,

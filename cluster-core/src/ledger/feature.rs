@@ -169,6 +169,11 @@ features! {
         VerifiedAddresses,
     }
     level 6 {
+        /// The ledger records the former password of a backup repository, and the ledger's own backup may use a secret. A
+        /// rollback changes neither a password nor shortens the retention.
+        BackupPasswords,
+        /// Nothing is lost by default: `may_lose` is zero, and new risks lower the health.
+        SafeDefaults,
         /// The ledger records that a service has run on its volume.
         ServedVolumes,
     }

@@ -39,11 +39,25 @@ impl Ledger {
         if raised.adds(Feature::ServedVolumes) {
             self.adopt_served_volumes();
         }
+        if raised.adds(Feature::SafeDefaults) {
+            self.mark_old_defaults();
+        }
     }
 
     pub(super) fn migrate_after_entry(&mut self, raised: Raised, entry: &Entry<'_>) {
         if raised.adds(Feature::ServingDeadlines) {
             self.adopt_interruptions(entry);
+        }
+    }
+
+    fn mark_old_defaults(&mut self) {
+        let specs: Vec<_> = self.listed_workloads().map(|(_, workload)| workload.spec.clone()).collect();
+        for spec in specs {
+            self.note_backup_passwords(&spec);
+            self.workloads
+                .get_mut(&spec.name)
+                .into_iter()
+                .for_each(|workload| workload.has_old_defaults = true);
         }
     }
 

@@ -63,7 +63,9 @@ pub use command::*;
 pub use compose::state::*;
 pub(crate) use compose::validate_spec::check as check_project;
 pub use data::{
+    backup_spec::{BACKUP_PASSWORD, BackupSpec, KEEP_LAST, KeepLonger},
     directory::HomeDirectory,
+    passwords::{BackupOf, BackupRepository, PasswordChange, RepositoryPassword},
     place::{DataPlace, Wait},
     state::*,
 };

@@ -1,7 +1,7 @@
 //! The feature level that each entry needs. No `match` here has a default, so a new kind of entry doesn't compile until
 //! it has a level. A new field that changes what an entry does needs an arm, too, before that of its entry.
 
-use super::{AccessChange, Body, OLDEST_LEVEL, Report, RoleChange, WorkloadSpec};
+use super::{AccessChange, BackupSpec, Body, OLDEST_LEVEL, Report, RoleChange, Secret, WorkloadSpec};
 
 impl Body {
     /// The lowest feature level at which this entry may be written.
@@ -16,8 +16,13 @@ impl Body {
             Self::WorkloadsApplied { specs, .. } => {
                 specs.iter().map(WorkloadSpec::needed_level).fold(OLDEST_LEVEL, u16::max)
             }
+            Self::LedgerBackupSet { backup: Some(backup) } => match backup.password {
+                Some(Secret::Cluster(_)) => 6,
+                _ => backup.needed_level(),
+            },
+            Self::HostExamined { found, .. } if found.needs_level_6() => 6,
 
-            Self::LevelRaised => 6,
+            Self::BackupPasswordChanged { .. } | Self::LevelRaised => 6,
             Self::ActionRecorded { .. }
             | Self::AgentState { .. }
             | Self::AgentStops { .. }
@@ -54,7 +59,7 @@ impl Body {
             | Self::LeaseLost { .. }
             | Self::LedgerBackedUp { .. }
             | Self::LedgerBackupFailed { .. }
-            | Self::LedgerBackupSet { .. }
+            | Self::LedgerBackupSet { backup: None }
             | Self::LedgerRestoreBegun { .. }
             | Self::LedgerRestoreCancelled { .. }
             | Self::LedgerRestoreFinished { .. }
@@ -115,14 +120,29 @@ impl Body {
 impl WorkloadSpec {
     /// The level of its newest setting. An older agent would drop that setting.
     #[must_use]
-    pub const fn needed_level(&self) -> u16 {
-        OLDEST_LEVEL
+    pub fn needed_level(&self) -> u16 {
+        let archive = self.storage.postgresql().and_then(|database| database.archive.as_ref());
+        if self.no_data || archive.is_some_and(|archive| archive.no_password) {
+            return 6;
+        }
+        self.storage.backup().map_or(OLDEST_LEVEL, BackupSpec::needed_level)
+    }
+}
+
+impl BackupSpec {
+    const fn needed_level(&self) -> u16 {
+        if self.no_password || self.keep_longer.monthly > 0 || self.keep_longer.yearly > 0 {
+            6
+        } else {
+            OLDEST_LEVEL
+        }
     }
 }
 
 impl Report {
     const fn needed_level(&self) -> u16 {
         match self {
+            Self::KilledAtStop => 6,
             Self::Addresses { .. }
             | Self::BackedUp { .. }
             | Self::BackupFailed { .. }

@@ -114,6 +114,7 @@ impl Body {
             | Self::DataDiscarded { .. }
             | Self::SnapshotsGone { .. }
             | Self::StoreTakenOver { .. }
+            | Self::BackupPasswordChanged { .. }
             | Self::RestoreOrdered { .. }
             | Self::AlertingApplied { .. }
             | Self::AlertPosted { .. }

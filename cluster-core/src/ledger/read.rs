@@ -1,8 +1,8 @@
 //! Queries that several modules need. Nothing here changes the ledger.
 
 use super::{
-    Failure, FailureState, Feature, InstanceState, Kind, Placement, READY_CHECK, Slot, Subject, Update,
-    Workload, WorkloadSpec,
+    Concern, Failure, FailureState, Feature, InstanceState, Kind, Placement, READY_CHECK, Slot, Subject,
+    Update, Workload, WorkloadSpec,
     state::{AgentState, HeldInstance, Ledger, Node, NodeState, PastRecovery},
     voters::disaster_recovery::NO_INDEX,
 };
@@ -118,6 +118,15 @@ impl Ledger {
         self.workloads.placements_on(node)
     }
 
+    /// The timers whose last run has failed, each with its host and the reason.
+    pub fn failed_timers(&self) -> impl Iterator<Item = (&str, &Node, &Text)> {
+        self.nodes.iter().flat_map(move |(id, node)| {
+            let is_placed = move |name: &str| self.placements_on(*id).any(|(placed, ..)| placed == name);
+            let failed = node.concerned(Concern::FailedRun).filter(move |(name, _)| is_placed(name));
+            failed.map(move |(name, why)| (name, node, why))
+        })
+    }
+
     /// The newest revoked epoch that isn't safe yet and under which an instance may still run that must not run beside
     /// this one.
     #[must_use]
@@ -231,6 +240,15 @@ impl Workload {
     #[must_use]
     pub fn wants(&self, index: u32) -> bool {
         !self.stopped && !self.deleted && self.has_index(index)
+    }
+
+    /// Whether the present update runs other code on the workload's data. That code may convert the data, which the earlier
+    /// code could then damage. So the update is rolled back automatically only if the data is known to be unchanged.
+    #[must_use]
+    pub fn may_migrate_data(&self) -> bool {
+        let has_directory = self.spec.storage.postgresql().is_none() && self.spec.data_directory().is_some();
+        let can_roll_back = self.update.is_some() && self.good_version != 0 && self.spec.update.rollback;
+        has_directory && can_roll_back && self.spec_at(self.good_version).changes_code(&self.spec)
     }
 
     /// The checks that the present change has added for an instance that runs on. The change is taken back if one of them

@@ -143,6 +143,12 @@ pub struct Ledger {
     /// From feature level 5 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub groups: super::Groups,
+    /// The cluster has had enough hosts for a failover, and no operator has given that up. From feature level 6 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub expects_failover: bool,
+    /// Where deleted singletons have left the databases that they were seen to write, by workload. From feature level 6 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub left_databases: BTreeMap<String, super::HomeDirectory>,
 }
 
 /// One use of `raft recover`, for nodes that come back with the cluster id from before it.

@@ -96,6 +96,7 @@ impl<'l> Notes<'l> {
             && found.reasons.iter().any(|reason| reason.has(protection::NO_SUCCESSOR));
         let is_reason = |one: &HostObservation| {
             found.reasons.contains(&one.text)
+                || matches!(one.concern, Concern::OnlyDatabase | Concern::FailedRun | Concern::UnchangedData)
                 || (names_hosts && matches!(one.concern, Concern::StartProblem | Concern::AddressDenied))
         };
         let mut observed = self.observed.get(workload).cloned().unwrap_or_default();
@@ -146,10 +147,13 @@ pub fn losses(before: &Protections, after: &Protections) -> Vec<Gap> {
             .iter()
             .any(|reason| reason.has(protection::NO_SUCCESSOR) || reason.has(protection::NO_MAJORITY))
     };
+    let lacks_hosts =
+        |found: &Protection| found.reasons.iter().any(|reason| reason.has(protection::HOSTS_MISSING));
     let is_lower = |name: &String, now: &Protection| match before.get(name) {
         _ if now.reporting == Reporting::Needless => false,
         // The removal of a dead or drained host makes a gap permanent, and the status stops reporting it as a risk.
         Some(earlier) if now.state == State::None && awaited_host(earlier) => now.successors.is_empty(),
+        Some(earlier) if lacks_hosts(now) => !lacks_hosts(earlier),
         Some(earlier) if earlier.state == State::AtRisk => false,
         Some(earlier) if earlier.state == State::Protected => true,
         Some(earlier) if !earlier.successors.is_empty() => now.successors.is_empty(),

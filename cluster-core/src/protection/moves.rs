@@ -38,11 +38,19 @@ fn hazard(ledger: &Ledger, workload: &Workload, id: NodeId, observation: &HostOb
     let (name, host) = (&workload.spec.name, &node.profile.name);
     let doubt = match concern {
         Concern::UnreplicatedWrites => {
-            return leaves(workload, id, node).then(|| protection::LEAVES_DATA.with(&[name, host, text]));
+            let may_leave = workload.observed_database().is_none();
+            return (may_leave && leaves(workload, id, node))
+                .then(|| protection::LEAVES_DATA.with(&[name, host, text]));
         }
         Concern::StartProblem => standbys::START_WOULD_FAIL.with(&[text]),
         Concern::Downgrade | Concern::AddressDenied => text.clone(),
-        Concern::Difference | Concern::ChangedFile | Concern::Neighbours => return None,
+        Concern::Difference
+        | Concern::ChangedFile
+        | Concern::Neighbours
+        | Concern::OnlyDatabase
+        | Concern::FailedRun
+        | Concern::ChangedData
+        | Concern::UnchangedData => return None,
     };
     arrives(ledger, workload, id).then(|| protection::DOUBTFUL_TARGET.with(&[name, host, &doubt]))
 }

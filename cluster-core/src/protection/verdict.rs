@@ -12,7 +12,7 @@ use crate::{
     ledger::{Concern, InstanceState, Kind, Lose, MoveAfter, Workload},
     text::{
         Template, Text,
-        catalogue::{general, protection},
+        catalogue::{general, protection, volumes},
     },
     voters::{self, REDUNDANT_VOTERS},
 };
@@ -60,6 +60,7 @@ impl Survey<'_> {
     pub(super) fn check_choices(&self, workload: &Workload) -> Check {
         let needless = |reason: Template<0>| verdict(State::None, Reporting::Needless, reason.text());
         let has_one_copy = self.copies(workload).is_some_and(|copies| copies.workload.spec.replicas < 2);
+        let is_kept_by_database = workload.observed_database().is_some();
         Err(match workload.spec.kind {
             _ if workload.desired() == 0 => needless(protection::STOPPED),
             Kind::Once | Kind::Cron => needless(protection::JOB),
@@ -68,11 +69,16 @@ impl Survey<'_> {
                 let command = self.ledger.maintenance.end_command(&workload.spec.name);
                 verdict(State::Suspended, Reporting::Elsewhere, protection::MAINTENANCE.with(&[&command]))
             }
+            _ if self.hosts.len() < REDUNDANT_VOTERS && self.ledger.expects_failover => {
+                verdict(State::AtRisk, Reporting::Own, protection::HOSTS_MISSING.text())
+            }
             _ if self.hosts.len() == 1 => chosen(protection::ONE_HOST),
             _ if self.hosts.len() < REDUNDANT_VOTERS || voters::settings(self.ledger).count == 1 => {
                 verdict(State::None, Reporting::Elsewhere, protection::TOO_FEW_VOTERS.text())
             }
-            _ if has_one_copy || self.stays_with_directory(workload) => chosen(protection::ONE_COPY),
+            _ if has_one_copy || (self.stays_with_directory(workload) && !is_kept_by_database) => {
+                chosen(protection::ONE_COPY)
+            }
             _ if self.is_exhausted() => chosen(protection::NOT_ASSESSED),
             Kind::Singleton | Kind::Replicas => return Ok(()),
         })
@@ -129,8 +135,9 @@ impl Survey<'_> {
         }
         let copies = self.copies(workload).map_or(Ok(()), |copies| self.check_copies(workload, &copies));
         let successors = copies.and_then(|()| self.find_successors(workload, &hosts));
-        // A pinned workload leaves no data behind.
-        if !successors.as_ref().is_err_and(|verdict| verdict.state == State::None) {
+        // A workload that was pinned on purpose leaves no data behind.
+        let is_pinned = successors.as_ref().is_err_and(|verdict| verdict.state == State::None);
+        if !is_pinned || workload.observed_database().is_some() {
             self.check_writes(workload, &hosts)?;
         }
         let successors = successors?;
@@ -139,12 +146,17 @@ impl Survey<'_> {
     }
 
     fn check_writes(&self, workload: &Workload, hosts: &BTreeSet<NodeId>) -> Check {
+        if let Some(home) = workload.observed_database() {
+            let reason = protection::ONLY_DATABASE.with(&[&home.host, &home.path]);
+            return Err(verdict(State::AtRisk, Reporting::Own, reason));
+        }
         let mut found = Vec::new();
         for node in hosts.iter().filter_map(|id| self.ledger.nodes.get(id)) {
             let writes = node
                 .observations(&workload.spec.name)
                 .iter()
-                .filter(|one| one.concern == Concern::UnreplicatedWrites);
+                .filter(|one| one.concern == Concern::UnreplicatedWrites)
+                .filter(|one| workload.spec.has_undeclared_data() || !one.text.has(volumes::UNDECLARED_FILE));
             found.extend(writes.map(|one| (node.profile.name.clone(), one.text.clone())));
         }
         if found.is_empty() {
@@ -175,6 +187,9 @@ impl Survey<'_> {
             protection::STRICT
         } else if copies.awaits_other_confirmer() {
             return Err(known_risk(protection::CONFIRMER_CHANGES.text()));
+        } else if let differing @ [_, ..] = copies.standbys_with_other_logins().as_slice() {
+            let reason = protection::OTHER_LOGINS.with(&[&Text::names(differing), &copies.spec.path]);
+            return Err(verdict(State::AtRisk, Reporting::Own, reason));
         } else {
             return Ok(());
         };

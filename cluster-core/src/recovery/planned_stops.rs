@@ -151,7 +151,9 @@ pub fn stays(choices: &Choices<'_, '_>, workload: &Workload, index: u32) -> bool
     let is_eligible =
         ledger.nodes.get(&placement.node).is_some_and(|node| !node.scheduling.is_drained() && !node.stops);
     let next = choices.next(workload, index);
-    path(workload.spec_of(placement).storage.snapshots()) == path(workload.spec.storage.snapshots())
+    // An instance without snapshots can't write one, so the first snapshot follows its restart.
+    let present = path(workload.spec_of(placement).storage.snapshots());
+    (present.is_none() || present == path(workload.spec.storage.snapshots()))
         && next.map_or(is_eligible, |node| node == placement.node)
 }
 

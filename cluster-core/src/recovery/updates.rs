@@ -8,11 +8,12 @@ use super::{
     obstacles, placement, planned_stops,
     slot_needs::{Need, need},
 };
+use crate::text::redaction::check_without_credentials;
 use crate::{
     database::volume::Volume,
     ledger::{
-        Action, Body, Cause, FailedUpdate, InstanceState, Ledger, Mark, Placement, Preparation, READY_CHECK,
-        Readiness, SecretChange, Slot, Update, Workload,
+        Action, Body, Cause, Concern, FailedUpdate, Feature, InstanceState, Ledger, Mark, Placement,
+        Preparation, READY_CHECK, Readiness, SecretChange, Slot, Update, Workload,
     },
     limits::SECRET_PROBATION_MS,
     text::{
@@ -72,7 +73,10 @@ impl Round<'_, '_> {
                     reason
                 }
             };
-            if workload.spec.update.rollback && workload.good_version != 0 {
+            if workload.spec.update.rollback
+                && workload.good_version != 0
+                && !has_suspect_data(ledger, workload, update)
+            {
                 let (name, to) = (name.to_owned(), Some(workload.good_version));
                 let failed = Some(FailedUpdate { version, reason });
                 self.propose(key, Body::WorkloadRolledBack { name, to, failed });
@@ -141,6 +145,25 @@ impl Round<'_, '_> {
             || !spec.checks.is_empty()
             || self.has_lasted(Wait::Healthy(placement.generation), since, SETTLED_AFTER)
     }
+}
+
+/// Whether new code has been started on data, and its host doesn't say that the data is unchanged.
+fn has_suspect_data(ledger: &Ledger, workload: &Workload, update: Update) -> bool {
+    let has_started = |slot: &&Slot| match &slot.placement {
+        Some(placement) => !workload.is_outdated(placement),
+        None => slot.failure.is_some() || ended_early(workload, slot),
+    };
+    let is_unchanged = |slot: &Slot| {
+        let node = slot.placement.as_ref().map(|placement| placement.node).or(slot.home);
+        let said =
+            node.and_then(|id| ledger.nodes.get(&id)?.observed(&workload.spec.name, Concern::UnchangedData));
+        said.is_some_and(|version| version.as_str() == update.version.to_string())
+    };
+    let may_be_migrated =
+        workload.may_migrate_data() && !workload.slots.values().filter(has_started).all(is_unchanged);
+    // The update is from a restored ledger, and may have been finished long before the loss of that cluster.
+    let is_restored = update.version < ledger.id_offset && workload.spec.data_directory().is_some();
+    ledger.has(Feature::SafeDefaults) && (may_be_migrated || is_restored)
 }
 
 /// How long the instance must serve to advance the rotation of its secrets. `None` if its serving shows nothing.
@@ -249,7 +272,9 @@ fn progress(choices: &Choices<'_, '_>, workload: &Workload, update: Update, is_l
             let within = Text::duration(workload.spec.update.healthy_within_ms);
             let check =
                 placement.and_then(|placement| placement.checks.iter().find(|(_, check)| !check.passing));
-            let why = check.map(|(check, result)| records::CHECK_FAILED.with(&[check, &result.output]));
+            let why = check.map(|(check, result)| {
+                records::CHECK_FAILED.with(&[&check_without_credentials(check), &result.output])
+            });
             let late = instances::NOT_HEALTHY_IN_TIME.with(&[&index, &within]);
             longest = Some((since, late.with_detail(&why.unwrap_or_default())));
         }

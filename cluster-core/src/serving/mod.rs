@@ -10,6 +10,7 @@
 #[cfg(test)]
 mod tests;
 
+use crate::text::redaction::check_without_credentials;
 use crate::{
     database::{Database, volume::Volume},
     ids::NodeId,
@@ -229,7 +230,9 @@ fn why_not_ready(placement: &Placement) -> Option<Text> {
         return Some(readiness.output.clone());
     }
     match placement.checks.iter().find(|(_, result)| !result.passing) {
-        Some((check, result)) => Some(records::CHECK_FAILED.with(&[check, &result.output])),
+        Some((check, result)) => {
+            Some(records::CHECK_FAILED.with(&[&check_without_credentials(check), &result.output]))
+        }
         None => ServiceStatus::why_not_ready(&placement.services),
     }
 }

@@ -6,6 +6,7 @@
 
 pub mod catalogue;
 mod encoding;
+pub mod redaction;
 pub mod repeats;
 mod storage;
 mod template;
@@ -85,6 +86,21 @@ impl Text {
     #[must_use]
     pub fn has<const N: usize>(&self, template: Template<N>) -> bool {
         self.parts().is_some_and(|parts| parts.values_of(template.id).is_some())
+    }
+
+    /// Whether this name is one of its values.
+    #[must_use]
+    pub fn is_about(&self, name: &str) -> bool {
+        fn has_literal(part: &Part<'_>, name: &str) -> bool {
+            match part {
+                Part::Literal(literal) => *literal == name,
+                Part::Template(_, parts) | Part::List(_, parts) => {
+                    parts.iter().any(|part| has_literal(part, name))
+                }
+                _ => false,
+            }
+        }
+        self.parts().is_some_and(|part| has_literal(&part, name))
     }
 
     /// `TEXT: DETAIL`, unless the detail is empty.

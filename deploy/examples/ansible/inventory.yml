@@ -10,4 +10,4 @@ holdfast:
     holdfast_package: holdfast_0.5.0_amd64.deb
     # The address at which the other hosts reach this one.
     holdfast_address: "{{ ansible_host }}"
-    # Set shop_password, the database's, in a vault or with --extra-vars.
+    # Set shop_password, the database's, and backup_password in a vault or with --extra-vars.

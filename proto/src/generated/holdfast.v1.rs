@@ -711,6 +711,9 @@ pub struct WorkloadSpec {
     /// How often each standby rehearses a failover. Not set: only on request.
     #[prost(uint64, optional, tag = "27")]
     pub rehearse_every_ms: ::core::option::Option<u64>,
+    /// Instead of `data`: nothing that the service writes needs to move with it.
+    #[prost(bool, tag = "28")]
+    pub no_data: bool,
 }
 /// A file that is installed on the host before the workload starts.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -828,12 +831,15 @@ pub struct ArchiveSpec {
     /// How far back a restore can go. It is rounded up to whole days.
     #[prost(uint64, tag = "3")]
     pub keep_ms: u64,
-    /// Unset: the repository isn't encrypted.
+    /// Unset: the secret `backup-password`. In an answer, the repository then isn't encrypted.
     #[prost(message, optional, tag = "4")]
     pub password: ::core::option::Option<SecretSource>,
     /// The time between test restores. Zero: only on request.
     #[prost(uint64, tag = "5")]
     pub test_every_ms: u64,
+    /// Instead of `password`: the repository isn't encrypted.
+    #[prost(bool, tag = "6")]
+    pub no_password: bool,
 }
 /// The archive of another database.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1314,19 +1320,27 @@ pub struct BackupSpec {
     pub keep: u32,
     #[prost(string, tag = "3")]
     pub to: ::prost::alloc::string::String,
+    /// Unset: the secret `backup-password`. In an answer, the repository then has the public password `holdfast`.
     #[prost(message, optional, tag = "4")]
     pub password: ::core::option::Option<SecretSource>,
     #[prost(message, optional, tag = "5")]
     pub before: ::core::option::Option<HookSpec>,
     #[prost(message, optional, tag = "6")]
     pub after: ::core::option::Option<HookSpec>,
-    /// Beside the last `keep`, the newest snapshot of each of the last hours, days and weeks that have one.
+    /// Beside the last `keep`, the newest snapshot of each of the last hours, days, weeks, months and years that have one.
     #[prost(uint32, tag = "7")]
     pub keep_hourly: u32,
     #[prost(uint32, tag = "8")]
     pub keep_daily: u32,
     #[prost(uint32, tag = "9")]
     pub keep_weekly: u32,
+    #[prost(uint32, tag = "10")]
+    pub keep_monthly: u32,
+    #[prost(uint32, tag = "11")]
+    pub keep_yearly: u32,
+    /// Instead of `password`: anyone who can read the repository can read the snapshots.
+    #[prost(bool, tag = "12")]
+    pub no_password: bool,
 }
 /// Where a node finds a value. The value itself never leaves the node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3441,6 +3455,18 @@ pub struct TakeOverSnapshotsRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TakeOverSnapshotsResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeBackupPasswordRequest {
+    /// Unset: the repository with the ledger's backups.
+    #[prost(string, optional, tag = "1")]
+    pub workload: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeBackupPasswordResponse {
+    /// Unchanged if the repository had only that password already, or doesn't exist yet.
+    #[prost(enumeration = "PlanAction", tag = "1")]
+    pub action: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StreamLogsRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -4860,6 +4886,36 @@ pub mod workload_service_client {
                 );
             self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
+        /// Gives an existing repository of snapshots the password that its settings name, and removes the former one.
+        pub async fn change_backup_password(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ChangeBackupPasswordRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeBackupPasswordResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::BytesCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.WorkloadService/ChangeBackupPassword",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "holdfast.v1.WorkloadService",
+                        "ChangeBackupPassword",
+                    ),
+                );
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
+        }
         /// Streams the output of an instance, from the node that keeps it.
         pub async fn stream_logs(
             &mut self,
@@ -5220,6 +5276,14 @@ pub mod workload_service_server {
             request: tonic::Request<super::TakeOverSnapshotsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::TakeOverSnapshotsResponse>,
+            tonic::Status,
+        >;
+        /// Gives an existing repository of snapshots the password that its settings name, and removes the former one.
+        async fn change_backup_password(
+            &self,
+            request: tonic::Request<super::ChangeBackupPasswordRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeBackupPasswordResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the StreamLogs method.
@@ -6455,6 +6519,55 @@ pub mod workload_service_server {
                     };
                     Box::pin(fut)
                 }
+                "/holdfast.v1.WorkloadService/ChangeBackupPassword" => {
+                    #[allow(non_camel_case_types)]
+                    struct ChangeBackupPasswordSvc<T: WorkloadService>(pub Arc<T>);
+                    impl<
+                        T: WorkloadService,
+                    > tonic::server::UnaryService<super::ChangeBackupPasswordRequest>
+                    for ChangeBackupPasswordSvc<T> {
+                        type Response = super::ChangeBackupPasswordResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ChangeBackupPasswordRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as WorkloadService>::change_backup_password(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ChangeBackupPasswordSvc(inner);
+                        let codec = crate::unary::BytesCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/holdfast.v1.WorkloadService/StreamLogs" => {
                     #[allow(non_camel_case_types)]
                     struct StreamLogsSvc<T: WorkloadService>(pub Arc<T>);
@@ -6814,6 +6927,9 @@ pub struct GetStatusResponse {
     pub notifications_failed: u32,
     #[prost(message, repeated, tag = "17")]
     pub reasons_facts: ::prost::alloc::vec::Vec<Fact>,
+    /// So many of the first reasons lower the health. The others are notes.
+    #[prost(uint32, tag = "20")]
+    pub problem_count: u32,
     /// Set while the whole cluster is in maintenance.
     #[prost(message, optional, tag = "18")]
     pub maintenance_until: ::core::option::Option<::prost_types::Timestamp>,
@@ -12477,7 +12593,8 @@ pub struct CancelLedgerRestoreResponse {}
 pub struct SetLedgerBackupRequest {
     #[prost(string, tag = "1")]
     pub request_id: ::prost::alloc::string::String,
-    /// Its hooks aren't supported. Without it, no more backups are written.
+    /// Its hooks aren't supported. Without it, no more backups are written. What it leaves unset stays as it is, or gets its
+    /// default: `every_ms`, `keep`, the longer retention, and `password`.
     #[prost(message, optional, tag = "2")]
     pub backup: ::core::option::Option<BackupSpec>,
 }
@@ -14680,7 +14797,7 @@ pub struct SetSecretRequest {
     /// Leave a secret that exists as it is.
     #[prost(bool, tag = "4")]
     pub if_missing: bool,
-    /// Replace it although it is the password of snapshots.
+    /// Replace it although it is the password of snapshots. Their repositories then need `ChangeBackupPassword`.
     #[prost(bool, tag = "5")]
     pub force: bool,
 }
@@ -14696,6 +14813,15 @@ pub struct SetSecretResponse {
     /// The cluster has no TLS, so anyone who reaches an agent can read it.
     #[prost(bool, tag = "4")]
     pub insecure: bool,
+    /// The repositories that are to get this value as their password, and still have another one.
+    #[prost(message, repeated, tag = "5")]
+    pub repositories_to_change: ::prost::alloc::vec::Vec<RepositoryName>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RepositoryName {
+    /// Unset: the repository with the ledger's backups.
+    #[prost(string, optional, tag = "1")]
+    pub workload: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetSecretRequest {
@@ -14711,6 +14837,9 @@ pub struct GetSecretResponse {
 pub struct DeleteSecretRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+    /// Delete it although it has been the password of backups.
+    #[prost(bool, tag = "2")]
+    pub force: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteSecretResponse {}

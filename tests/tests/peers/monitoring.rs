@@ -121,7 +121,7 @@ fn apply_workloads(lab: &Lab) -> Result<(), LabError> {
     let text = format!(
         "[workload.checkout]\nkind = \"replicas\"\nreplicas = 3\nexec.command = [\"/bin/sleep\", \"3600\"]\n\
          [workload.files]\nexec.command = [\"/bin/sleep\", \"3600\"]\n\
-         data = {{ path = {data:?}, backup = {{ every = \"10m\", to = {backups:?} }} }}\n"
+         data = {{ path = {data:?}, backup = {{ every = \"10m\", to = {backups:?}, password = 'none' }} }}\n"
     );
     lab.apply(0, "monitored.toml", &text)
 }

@@ -1,6 +1,7 @@
 //! Copies and measures a directory tree that a running service may change.
 
 mod batch;
+mod changes;
 mod contents;
 mod copy;
 mod estimate;
@@ -9,6 +10,7 @@ mod unchanged;
 mod walk;
 mod writers;
 
+pub use changes::first_change;
 pub use copy::{Mirror, Pass, mirror};
 pub use estimate::{StopEstimate, estimate_stop};
 pub use walk::{Entry, add_to_summary, summarize};

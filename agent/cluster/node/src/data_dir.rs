@@ -4,7 +4,7 @@ use crate::{
     contacts,
     node_file::{NodeFile, StoredIdentity},
 };
-use cluster_core::{ids::NodeId, ledger::AccessRole};
+use cluster_core::ids::NodeId;
 use holdfast_certificates::credentials::{CLUSTER, DIR, tls_files};
 use holdfast_common::{StorageError, clock, files, lock::DirLock, private, reserve};
 use holdfast_config::AgentConfig;
@@ -22,8 +22,6 @@ const DEFAULT_CLUSTER: &str = "default";
 pub const DISK_TRIAL: &str = "trial";
 /// Interval of test writes that succeed.
 pub const DISK_TRIAL_EVERY: Duration = Duration::from_secs(10);
-/// Exists in directories of releases that tell local users apart. Without it, the agent keeps what they could do before.
-const TELLS_USERS_APART: &str = "local_access";
 
 /// How long ago an agent last tried the disk. After a power cut, nothing else tells when it came.
 #[must_use]
@@ -62,9 +60,6 @@ impl DataDir {
         let file = NodeFile::new(&path);
         let contacts: Vec<String> = contacts::load(&path).into_iter().collect();
         let known = file.load()?;
-        if known.is_none() {
-            files::replace(&path.join(TELLS_USERS_APART), &[])?;
-        }
         complete_names(config, known)?;
         // So `holdfast agent` is enough after the first start. A node that has met a cluster never founds one, even if it
         // was stopped before it had joined.
@@ -86,19 +81,6 @@ impl DataDir {
         reserve::keep(&path);
         let file = (!config.in_memory).then_some(file);
         Ok(Self { path, identity, contacts, file, _lock: lock, temporary })
-    }
-
-    /// What users of this host may do who are neither root nor in the group. `has_tls`: whether they needed a certificate
-    /// before.
-    pub fn local_access(&self, config: &AgentConfig, has_tls: bool) -> Option<AccessRole> {
-        if let Some(set) = config.local_access {
-            return set;
-        }
-        match self.path.join(TELLS_USERS_APART).exists() {
-            true => Some(AccessRole::Viewer),
-            false if has_tls => None,
-            false => Some(AccessRole::Admin),
-        }
     }
 }
 

@@ -24,7 +24,8 @@ pub mod threads;
 
 use cluster_core::{
     ids::{NodeId, SessionId},
-    ledger::{Ledger, Role},
+    ledger::{Concern, Ledger, Role},
+    text::Text,
     timing::Timing,
 };
 use holdfast_common::ledger_lock::LedgerLock;
@@ -86,6 +87,21 @@ impl LocalNode {
     /// Reads the ledger. The closure must not block.
     pub fn read<R>(&self, f: impl FnOnce(&Ledger) -> R) -> R {
         self.ledger.read(f)
+    }
+
+    /// Replaces all that this host says about one concern, also what an earlier agent has said. `found` is by workload.
+    pub fn observe_all(&self, concern: Concern, found: BTreeMap<String, Text>) {
+        let reported: Vec<String> = self.read(|ledger| {
+            let all =
+                ledger.nodes.get(&self.identity.node).into_iter().flat_map(|node| node.concerned(concern));
+            all.map(|(name, _)| name.to_owned()).collect()
+        });
+        for name in reported.iter().filter(|name| !found.contains_key(*name)) {
+            self.observations.set(name, concern, Vec::new());
+        }
+        for (name, text) in found {
+            self.observations.set(&name, concern, vec![text]);
+        }
     }
 
     /// Limits the connections to a port. Members whose addresses are host names are known as agents only after their first

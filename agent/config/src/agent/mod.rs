@@ -80,9 +80,8 @@ pub struct AgentConfig {
     pub listen: Listen,
     pub join: Join,
     pub tls: Option<TlsFiles>,
-    /// What local users may do without a certificate, if they are neither root nor in the group `holdfast`. The inner
-    /// `None`: nothing. Default: read.
-    pub local_access: Option<Option<AccessRole>>,
+    /// What local users may do without a certificate, if they are neither root nor in the group `holdfast`.
+    pub local_access: LocalAccess,
     /// An absolute path: the file with the passphrase that encrypts the authority's key on this host. Default: none.
     pub passphrase_file: Option<PathBuf>,
     /// The file with `join.token`, if it has one of its own.
@@ -377,15 +376,23 @@ fn tls(read: &Reader<'_>) -> Result<Option<TlsFiles>, ConfigError> {
     Ok(ca?.zip(cert?).zip(key?).map(|((ca, cert), key)| TlsFiles { ca, cert, key }))
 }
 
-fn local_access(read: &Reader<'_>) -> Result<Option<Option<AccessRole>>, ConfigError> {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LocalAccess {
+    Nothing,
+    /// Health, names and figures, which a monitoring plugin needs.
+    #[default]
+    Monitoring,
+    Role(AccessRole),
+}
+
+fn local_access(read: &Reader<'_>) -> Result<LocalAccess, ConfigError> {
     const KEY: &str = "access.local";
     match read.text(KEY) {
-        None => Ok(None),
-        Some("none") => Ok(Some(None)),
-        Some(name) => match AccessRole::named(name) {
-            Some(role) => Ok(Some(Some(role))),
-            None => Err(read.not_one_of(KEY, name, &["none", "viewer", "operator", "admin"])),
-        },
+        None | Some("monitoring") => Ok(LocalAccess::Monitoring),
+        Some("none") => Ok(LocalAccess::Nothing),
+        Some(name) => AccessRole::named(name).map(LocalAccess::Role).ok_or_else(|| {
+            read.not_one_of(KEY, name, &["none", "monitoring", "viewer", "operator", "admin"])
+        }),
     }
 }
 

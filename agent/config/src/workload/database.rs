@@ -155,11 +155,13 @@ fn archive(section: &Section<'_>, mistakes: &mut Mistakes) -> ArchiveSpec {
         Ok(Some(word)) if word == "never" => 0,
         _ => mistakes.or_default(time(section, "test_every", 10_000..=366 * DAY_MS)).unwrap_or(7 * DAY_MS),
     };
+    let password = repository_password(section, mistakes);
     ArchiveSpec {
         to: to.unwrap_or_default(),
         every_ms: mistakes.or_default(time(section, "every", 10_000..=31 * DAY_MS)).unwrap_or(DAY_MS),
         keep_ms,
-        password: repository_password(section, mistakes),
+        no_password: password.is_none(),
+        password,
         test_every_ms,
     }
 }

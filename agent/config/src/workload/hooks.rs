@@ -7,15 +7,16 @@ use crate::{
     mistakes::Mistakes,
 };
 use cluster_core::{
-    ledger::{BackupSpec, DataSpec, Hook, Hooks, KeepLonger, Secret, SecretRef, VolumeSpec, WorkloadSpec},
+    ledger::{
+        BACKUP_PASSWORD, BackupSpec, DataSpec, Hook, Hooks, KEEP_LAST, KeepLonger, Secret, SecretRef,
+        VolumeSpec, WorkloadSpec,
+    },
     limits::IGNORED_PATHS_MAX,
 };
 use holdfast_common::store::is_store;
 
 const DEFAULT_TIMEOUT_MS: u64 = 30_000;
 const LONGEST_MS: u64 = 86_400_000;
-/// Snapshots that stay if the file doesn't say how many, and the most that may.
-const DEFAULT_KEPT: u32 = 12;
 const MOST_KEPT: u32 = 10_000;
 
 const DATA_KEYS: [&str; 11] =
@@ -95,21 +96,27 @@ pub(crate) fn backup(backup: &Section<'_>, mistakes: &mut Mistakes) -> BackupSpe
         mistakes.required(backup, "to", &BACKUP_KEYS, backup.bad("to", what));
     }
     let password = repository_password(backup, mistakes);
+    let no_password = password.is_none();
     let (keep, keep_longer) = keep(backup, mistakes);
     BackupSpec {
         every_ms: mistakes.or_default(time(backup, "every", 10_000..=31 * LONGEST_MS)).unwrap_or(3_600_000),
-        keep: keep.unwrap_or(DEFAULT_KEPT),
+        keep: keep.unwrap_or(KEEP_LAST),
         keep_longer,
         to: to.unwrap_or_default(),
         password,
+        no_password,
         before: hook(backup, "before", mistakes),
         after: hook(backup, "after", mistakes),
     }
 }
 
+/// `None` for `password = "none"`.
 pub(super) fn repository_password(backup: &Section<'_>, mistakes: &mut Mistakes) -> Option<Secret> {
+    if backup.text("password").is_ok_and(|text| text.as_deref() == Some("none")) {
+        return None;
+    }
     match mistakes.or_default(secret(backup, "password")) {
-        None => None,
+        None => Some(Secret::Cluster(BACKUP_PASSWORD.to_owned())),
         Some(SecretRef::File(path)) => Some(Secret::File(path)),
         Some(SecretRef::Env(name)) => Some(Secret::Env(name)),
         Some(SecretRef::Cluster(name)) => Some(Secret::Cluster(name)),
@@ -121,13 +128,19 @@ pub(super) fn repository_password(backup: &Section<'_>, mistakes: &mut Mistakes)
     }
 }
 
-/// How many snapshots stay: a number, or `{ last, hourly, daily, weekly }`.
+/// How many snapshots stay: a number, or `{ last, hourly, daily, weekly, monthly, yearly }`.
 fn keep(backup: &Section<'_>, mistakes: &mut Mistakes) -> (Option<u32>, KeepLonger) {
+    if !backup.has("keep") {
+        return (None, KeepLonger::USUAL);
+    }
     let Ok(Some(table)) = backup.section("keep") else {
         return (mistakes.or_default(backup.number_in("keep", 1..=MOST_KEPT)), KeepLonger::default());
     };
-    mistakes.only(&table, &["last", "hourly", "daily", "weekly"]);
-    let [hourly, daily, weekly] = ["hourly", "daily", "weekly"]
+    mistakes.only(&table, &["last", "hourly", "daily", "weekly", "monthly", "yearly"]);
+    let [hourly, daily, weekly, monthly, yearly] = ["hourly", "daily", "weekly", "monthly", "yearly"]
         .map(|key| mistakes.or_default(table.number_in(key, 0..=MOST_KEPT)).unwrap_or(0));
-    (mistakes.or_default(table.number_in("last", 1..=MOST_KEPT)), KeepLonger { hourly, daily, weekly })
+    (
+        mistakes.or_default(table.number_in("last", 1..=MOST_KEPT)),
+        KeepLonger { hourly, daily, weekly, monthly, yearly },
+    )
 }

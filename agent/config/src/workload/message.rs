@@ -54,6 +54,7 @@ convert_struct! {
         addresses,
         drain_wait_ms,
         rehearse_every_ms,
+        no_data,
         port_protocols,
     }
     read {
@@ -80,7 +81,7 @@ convert_enum! { Pull <=> PullPolicy { Missing, Always, Never } else Ok(Self::Mis
 convert_enum! { PortProtocol <=> PortProtocol { Tcp, Udp, TcpAndUdp } else Ok(Self::Tcp) }
 convert_enum! { Spread <=> Spread { Node, Zone } else Ok(Self::Node) }
 convert_enum! { ClientTls <=> ClientTls { Allowed, Required } else Ok(Self::Allowed) }
-convert_struct! { ArchiveSpec <=> ArchiveSpec { to, every_ms, keep_ms, password, test_every_ms } }
+convert_struct! { ArchiveSpec <=> ArchiveSpec { to, every_ms, keep_ms, password, test_every_ms, no_password } }
 convert_struct! { DatabaseOrigin <=> DatabaseOrigin { workload, to, password, at, path } }
 convert_enum! { Lose <=> DatabaseLoss { Nothing, Seconds } else Ok(Self::Nothing) }
 convert_struct! {
@@ -205,14 +206,22 @@ fn write_data(spec: &WorkloadSpec) -> Option<v1::DataSpec> {
 }
 
 convert_struct! {
-    BackupSpec(backup) <=> BackupSpec(message) { every_ms, keep, to, password, before, after }
+    BackupSpec(backup) <=> BackupSpec(message) { every_ms, keep, to, password, before, after, no_password }
     read {
-        keep_longer = KeepLonger { hourly: message.keep_hourly, daily: message.keep_daily, weekly: message.keep_weekly },
+        keep_longer = KeepLonger {
+            hourly: message.keep_hourly,
+            daily: message.keep_daily,
+            weekly: message.keep_weekly,
+            monthly: message.keep_monthly,
+            yearly: message.keep_yearly,
+        },
     }
     write {
         keep_hourly = backup.keep_longer.hourly,
         keep_daily = backup.keep_longer.daily,
         keep_weekly = backup.keep_longer.weekly,
+        keep_monthly = backup.keep_longer.monthly,
+        keep_yearly = backup.keep_longer.yearly,
     }
 }
 

@@ -233,7 +233,17 @@ fn workload(name: &str, section: &Section<'_>, file: &Path, mistakes: &mut Mista
         let what = "the limits of services are in the Compose file; cpu and memory only choose the node";
         mistakes.add(section.bad("resources", what));
     }
-    let (data, volume) = data(section, is_project.then(|| compose::data_path(name)), mistakes);
+    let no_data = section.text("data").is_ok_and(|text| text.as_deref() == Some("none"));
+    if no_data && is_project {
+        mistakes.add(
+            section.bad("data", "a Compose project always has data; use data.ignore for what needn't move"),
+        );
+    }
+    let (data, volume) = if no_data {
+        (None, None)
+    } else {
+        data(section, is_project.then(|| compose::data_path(name)), mistakes)
+    };
     let checks = checks(section, mistakes);
     if let Some(job @ (Kind::Once | Kind::Cron)) = kind.filter(|_| checks.all().next().is_some()) {
         let what = format!("a {} workload runs to its end, and isn't checked; take it out", job.word());
@@ -269,6 +279,7 @@ fn workload(name: &str, section: &Section<'_>, file: &Path, mistakes: &mut Mista
         update: update(section, mistakes),
         hooks: hooks(section, mistakes),
         storage: StorageParts { data, database: None, volume: volume.map(Box::new) }.into(),
+        no_data,
         rehearse_every_ms: volume::rehearse_every(section, mistakes),
         ignored_paths: mistakes.or_default(ignored_paths(section)),
         metrics: metrics(section, mistakes),

@@ -56,7 +56,7 @@ pub(crate) fn recovery(
     }
     if let Some(ms) = mistakes.or_default(time(&recovery, "stop_timeout", 0..=LONGEST_STOP_MS)) {
         spec.stop_timeout_ms = ms;
-        spec.stop_timeout_is_set = ms == STOP_TIMEOUT_MS && !driver.capabilities().runs_host_command;
+        spec.stop_timeout_is_set = ms == STOP_TIMEOUT_MS;
     }
     spec.stop_signal = mistakes.or_default(signal(&recovery, "stop_signal"));
     spec.stop_all = mistakes.or_default(recovery.boolean("stop_all"));

@@ -265,8 +265,8 @@ fn the_keys_that_limit_the_loss_of_data_are_read_and_survive_the_message() {
     assert_eq!(confirmed.recovery.move_after, MoveAfter::ConfirmedOff);
     assert_eq!(confirmed.storage.snapshots().map(|data| data.backup.keep), Some(3));
     assert_eq!(from_wire(&to_wire(&confirmed)), Ok(confirmed));
-    let wrong = error_text(&with("{ last = 12, monthly = 2 }", "5m"));
-    assert!(wrong.contains("monthly"), "{wrong}");
+    let wrong = error_text(&with("{ last = 12, quarterly = 2 }", "5m"));
+    assert!(wrong.contains("quarterly"), "{wrong}");
     let daemon = error_text(&format!("kind = \"daemon\"\nrecovery.move_after = \"5m\"\n{EXEC}"));
     assert!(daemon.contains("never moves"), "{daemon}");
 }
@@ -327,7 +327,8 @@ fn the_keys_for_stops_and_restarts_are_read_and_survive_the_message() {
     assert_eq!(image("docker.group = \"33\"").exec.group.as_deref(), Some("33"));
     assert_eq!(image("recovery.stop_all = false").recovery.own_stop_timeout_ms(), None);
     assert_eq!(image("recovery.stop_timeout = \"10s\"").recovery.own_stop_timeout_ms(), Some(10_000));
-    assert_eq!(read(&format!("{EXEC}recovery.stop_timeout = \"10s\"")), one(EXEC), "it is the default");
+    let own = read(&format!("{EXEC}recovery.stop_timeout = \"10s\""));
+    assert_eq!([own.planned_stop_ms(), one(EXEC).planned_stop_ms()], [10_000, 90_000]);
 }
 
 #[test]

@@ -93,6 +93,7 @@ async fn streams_in_both_directions_end_with_their_token() {
 fn every_method_beyond_a_viewer_is_audited_or_only_reads() {
     // They write their entries themselves, or call `Api::record`.
     let recorded = [
+        "ChangeBackupPassword",
         "EndDrill",
         "ExecCommand",
         "ExportSecretKeys",

@@ -91,7 +91,10 @@ impl Agents for SharedLedger {
             tester: Arc::new(Stub),
             guards: "/nowhere".into(),
             drills: Arc::default(),
-            web: WebState::new(web_settings(), Arc::new(LocalRules::new(None))),
+            web: WebState::new(
+                web_settings(),
+                Arc::new(LocalRules::new(holdfast_config::LocalAccess::default())),
+            ),
             signer: Arc::new(Signer::open(Path::new("/nowhere"), None).unwrap()),
             vault: Arc::new(Vault::open(Path::new("/nowhere")).unwrap()),
             exports: Arc::default(),
@@ -127,7 +130,7 @@ impl TestAgent {
             name: self.backend.identity.name.clone(),
             ledger: self.backend.ledger.clone(),
             live: self.backend.live.clone(),
-            local: Arc::new(LocalRules::new(None)),
+            local: Arc::new(LocalRules::new(holdfast_config::LocalAccess::default())),
             is_open: false,
             refusals: Arc::<Refusals>::default(),
         };
@@ -140,5 +143,5 @@ impl TestAgent {
 /// The name of the user that runs the test, as the agent shows it.
 pub fn own_name() -> String {
     let uid = Some(rustix::process::geteuid().as_raw());
-    LocalRules::new(None).name(&LocalUser { uid, groups: Vec::new() })
+    LocalRules::new(holdfast_config::LocalAccess::default()).name(&LocalUser { uid, groups: Vec::new() })
 }

@@ -28,6 +28,7 @@ pub mod help;
 mod hidden_token;
 mod input_files;
 mod interruption;
+mod kills;
 mod maintenance;
 mod man_pages;
 mod node;
@@ -167,7 +168,9 @@ fn dispatch(cli: Cli, entry: Entry) -> Result<ExitCode, CliError> {
                 client::request_ids::begin_with(id);
             }
             let session = Session::new(cli.client);
-            let code = runtime()?.block_on(command.run(&session)).map_err(|error| session.explain(error))?;
+            let code = runtime()?
+                .block_on(kills::run_and_report(&session, command))
+                .map_err(|error| session.explain(error))?;
             Ok(ExitCode::from(code))
         }
     }

@@ -1,14 +1,18 @@
 //! Serves `POST /api/v2/alerts`, to which other systems post alerts as to an Alertmanager. Any agent accepts them. An
 //! alert that is posted to several agents becomes one alert in the ledger.
 //!
-//! HTTP has no authentication. So only processes on this host may post, unless the agent's file allows other hosts.
+//! A post needs a role: that of a token, or of a user of this host. The agent's file can allow posts without one.
 //! `posted` parses the alerts, and finds the changes in them.
 
-use crate::{Agent, posted, site::is_forwarded, text};
+use crate::{Agent, Client, posted, site::is_forwarded, text};
 use axum::{
     body::Bytes,
-    extract::{ConnectInfo, State, rejection::BytesRejection},
-    http::{HeaderMap, StatusCode, header::CONTENT_TYPE},
+    extract::{State, rejection::BytesRejection},
+    http::{
+        StatusCode,
+        header::{AUTHORIZATION, CONTENT_TYPE},
+        request::Parts,
+    },
     response::{IntoResponse, Response},
 };
 use cluster_core::{
@@ -17,6 +21,7 @@ use cluster_core::{
     time::WallTime,
 };
 use futures::{StreamExt as _, stream};
+use holdfast_access::gate::holder_of_token;
 use holdfast_api::backend::Backend;
 use holdfast_common::{
     clock,
@@ -24,23 +29,24 @@ use holdfast_common::{
 };
 use holdfast_node::raft::ProposeError;
 use holdfast_notify::text::rfc3339;
+use holdfast_transport::origin::Proof;
 use serde_json::json;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 const JSON: &str = "application/json";
 /// The maximum number of invalid alerts that an answer lists.
 const REFUSALS_SHOWN: usize = 10;
+const HOW_TO_POST: &str = "Create a token with `holdfast token create --role viewer`, and have the sender use it in the \
+                           header `Authorization: Bearer TOKEN`.";
 
 /// The HTTP status and the message of a refused post.
 type Refused = (StatusCode, String);
 
 pub async fn post(
     State(agent): State<Agent>,
-    ConnectInfo(peer): ConnectInfo<SocketAddr>,
-    headers: HeaderMap,
+    request: Parts,
     body: Result<Bytes, BytesRejection>,
 ) -> Response {
-    match accept_post(&agent, peer, &headers, body).await {
+    match accept_post(&agent, &request, body).await {
         Ok(()) => StatusCode::OK.into_response(),
         Err((status, sentence)) => text(status, sentence + "\n"),
     }
@@ -48,20 +54,18 @@ pub async fn post(
 
 async fn accept_post(
     agent: &Agent,
-    peer: SocketAddr,
-    headers: &HeaderMap,
+    request: &Parts,
     body: Result<Bytes, BytesRejection>,
 ) -> Result<(), Refused> {
-    if !agent.rules.alerts_from_anywhere && !is_from_this_host(peer, headers) {
-        let sentence = "alerts are accepted only from this host, as posts have no login; to accept them from other \
-                        hosts, set alerts = true in [listen] of this agent's file";
-        return Err((StatusCode::FORBIDDEN, sentence.to_owned()));
-    }
     // A web page in a browser on this host can post, but not with this content type.
-    let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+    let kind = request.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     if kind.split(';').next().map(str::trim) != Some(JSON) {
         let sentence = format!("post with the header Content-Type: {JSON}");
         return Err((StatusCode::UNSUPPORTED_MEDIA_TYPE, sentence));
+    }
+    if let Err(why) = check_role(agent, request) {
+        report_refusal(agent, &why).await;
+        return Err((StatusCode::FORBIDDEN, format!("{why}. {HOW_TO_POST}")));
     }
     let body = body.map_err(|why| match why.status() {
         StatusCode::PAYLOAD_TOO_LARGE => {
@@ -84,22 +88,40 @@ async fn accept_post(
     Err((StatusCode::BAD_REQUEST, sentence + ". The other alerts are taken."))
 }
 
-/// A host also reaches itself at its other addresses. A proxy that does so forwards the posts of other hosts.
-fn is_from_this_host(mut peer: SocketAddr, headers: &HeaderMap) -> bool {
-    peer.set_ip(peer.ip().to_canonical());
-    peer.ip().is_loopback() || (!is_forwarded(headers) && is_own_address(peer))
+/// The error says who was refused, and why.
+fn check_role(agent: &Agent, request: &Parts) -> Result<(), String> {
+    if agent.rules.alerts_from_anywhere {
+        return Ok(());
+    }
+    let origin = request.extensions.get::<Client>().map(|client| &client.0);
+    let users = &agent.backend.web.local;
+    let sender = match origin.map(|origin| (&origin.proof, origin.remote_ip())) {
+        Some((Proof::User(_), _)) if is_forwarded(request) => "a client of a proxy".to_owned(),
+        Some((Proof::User(user), _)) if users.role(user).is_some() => return Ok(()),
+        Some((Proof::User(user), _)) => format!("the user {}", users.name(user)),
+        Some((_, Some(ip))) => ip.to_string(),
+        _ => "a client".to_owned(),
+    };
+    let Some(token) = request.headers.get(AUTHORIZATION) else {
+        return Err(format!("{sender} has no role, and has sent no token"));
+    };
+    let holder = agent.backend.read(|ledger| holder_of_token(ledger, token.to_str().unwrap_or_default()));
+    holder.map(drop).map_err(|_| format!("the token of {sender} is invalid or has expired"))
 }
 
-/// Whether the kernel would send to this address from the same one. Nothing is sent. Binding to the address would prove
-/// nothing, as hosts with `ip_nonlocal_bind` permit every address.
-fn is_own_address(peer: SocketAddr) -> bool {
-    let any: IpAddr =
-        if peer.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let source = UdpSocket::bind((any, 0)).and_then(|socket| {
-        socket.connect(peer)?;
-        socket.local_addr()
-    });
-    source.is_ok_and(|source| source.ip() == peer.ip())
+/// The sender may be a Prometheus whose alerts now reach nobody. All refusals of this agent are one alert.
+async fn report_refusal(agent: &Agent, why: &str) {
+    let node = &agent.backend.identity.name;
+    let alert = json!([{
+        "labels": {"alertname": "AlertPostRefused", "severity": "warning", "node": node},
+        "annotations": {
+            "summary": format!("{node} refuses posted alerts, so they reach nobody"),
+            "description": format!("Alerts were refused, because {why}. {HOW_TO_POST}"),
+        },
+    }]);
+    if let Err(why) = post_own(&agent.backend, &alert).await {
+        tracing::warn!(why, "alerts were refused, and the alert about that can't be written");
+    }
 }
 
 /// Posts alerts of this agent.

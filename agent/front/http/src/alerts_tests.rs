@@ -6,8 +6,8 @@ use axum::{Router, body::Body as Sent, http::Request};
 use holdfast_api::testing::{Agents as _, TestAgent};
 use holdfast_common::clock;
 use holdfast_node::testing::{SharedLedger, TestCluster};
-use holdfast_transport::{acceptor::Security, admission::Connections};
-use std::sync::Arc;
+use holdfast_transport::{acceptor::Security, admission::Connections, local_user::LocalUser, origin::Origin};
+use std::{net::SocketAddr, sync::Arc};
 use tower::Service as _;
 
 const DISK_FULL: &str = r#"[{"labels":{"alertname":"DiskFull","node":"n2"}}]"#;
@@ -34,9 +34,22 @@ fn app(agent: &TestAgent, from_anywhere: bool) -> Router {
 }
 
 async fn post_from(app: &Router, peer: &str, kind: &str, body: &str) -> (u16, String) {
-    let mut request =
-        Request::post("/api/v2/alerts").header(CONTENT_TYPE, kind).body(Sent::from(body.to_owned())).unwrap();
-    request.extensions_mut().insert(ConnectInfo(peer.parse::<SocketAddr>().unwrap()));
+    let address: SocketAddr = peer.parse().unwrap();
+    let proof = if address.ip().to_canonical().is_loopback() { user(0) } else { Proof::PlainText };
+    post_as(app, Origin { connection: 0, address: Some(address), proof }, &[("content-type", kind)], body)
+        .await
+}
+
+fn user(uid: u32) -> Proof {
+    Proof::User(LocalUser { uid: Some(uid), groups: Vec::new() })
+}
+
+async fn post_as(app: &Router, origin: Origin, headers: &[(&str, &str)], body: &str) -> (u16, String) {
+    let request = headers
+        .iter()
+        .fold(Request::post("/api/v2/alerts"), |request, (name, value)| request.header(*name, *value));
+    let mut request = request.body(Sent::from(body.to_owned())).unwrap();
+    request.extensions_mut().insert(Client(origin));
     let answer = app.clone().call(request).await.unwrap();
     let status = answer.status().as_u16();
     let body = axum::body::to_bytes(answer.into_body(), 64 * 1024).await.unwrap();
@@ -74,36 +87,28 @@ async fn other_hosts_may_post_only_if_configured() {
     let closed = app(&leader, false);
     for peer in ["203.0.113.9:5000", "[2001:db8::1]:5000", "[::ffff:203.0.113.9]:5000"] {
         let (status, sentence) = post_from(&closed, peer, JSON, DISK_FULL).await;
-        assert!(
-            status == 403 && sentence.contains("alerts = true in [listen]"),
-            "{peer} {status} {sentence}"
-        );
+        assert!(status == 403 && sentence.contains("holdfast token create"), "{peer} {status} {sentence}");
     }
-    assert_eq!(agents.ledger.copy().posted().count(), 0);
+    let fires: Vec<String> = agents.ledger.copy().posted().map(|(alert, _)| alert.name.clone()).collect();
+    assert_eq!(fires, ["AlertPostRefused"]);
     for peer in [HERE, "[::1]:5000", "[::ffff:127.0.0.1]:5000"] {
         assert_eq!(post_from(&closed, peer, JSON, DISK_FULL).await.0, 200, "{peer}");
     }
     assert_eq!(post_from(&app(&leader, true), "10.0.0.9:5000", JSON, DISK_FULL).await.0, 200);
 }
 
-#[test]
-fn loopback_is_an_own_address() {
-    assert!(is_own_address(HERE.parse().unwrap()));
-}
-
-#[test]
-#[ignore = "needs an IPv4 address besides loopback: run `.ci/run`, or add `-- --ignored`"]
-fn the_own_address_is_this_host_unless_a_proxy_uses_it() {
-    let addresses = holdfast_common::interfaces::addresses().unwrap();
-    let Some(IpAddr::V4(own)) = addresses.iter().map(|address| address.ip).find(IpAddr::is_ipv4) else {
-        panic!("this test needs an IPv4 address besides loopback");
+#[tokio::test]
+async fn a_local_user_needs_a_role() {
+    let agents = agents();
+    let app = app(&leader(&agents), false);
+    let status = async |uid, header: (&str, &str)| {
+        let origin = Origin { connection: 0, address: HERE.parse().ok(), proof: user(uid) };
+        post_as(&app, origin, &[("content-type", JSON), header], DISK_FULL).await.0
     };
-    let forwarded =
-        HeaderMap::from_iter([("x-forwarded-for".parse().unwrap(), "203.0.113.9".parse().unwrap())]);
-    for ip in [IpAddr::V4(own), IpAddr::V6(own.to_ipv6_mapped())] {
-        let peer = SocketAddr::new(ip, 50_000);
-        assert!(is_from_this_host(peer, &HeaderMap::new()) && !is_from_this_host(peer, &forwarded), "{ip}");
-    }
+    assert_eq!(status(4711, ("accept", "*/*")).await, 403);
+    assert_eq!(status(4711, ("authorization", "Bearer wrong")).await, 403);
+    assert_eq!(status(0, ("x-forwarded-for", "203.0.113.9")).await, 403);
+    assert_eq!(status(0, ("accept", "*/*")).await, 200);
 }
 
 #[tokio::test]

@@ -196,9 +196,6 @@ async fn serve(
     let send = middleware::from_fn_with_state(SendLimit::new(Arc::clone(&connections)), send);
     let record_request = move |ConnectInfo(client): ConnectInfo<Client>, mut request: Request| {
         active.requested(client.0.connection, false);
-        if let Some(address) = client.0.address {
-            request.extensions_mut().insert(ConnectInfo(address));
-        }
         request.extensions_mut().insert(client);
         std::future::ready(request)
     };

@@ -4,6 +4,7 @@
 //! cases the browser names that site in the headers.
 
 use crate::{Agent, Client, text};
+use axum::http::{Version, header::CONNECTION, request::Parts};
 use axum::{
     extract::{Request, State},
     http::{
@@ -81,8 +82,13 @@ pub(super) fn is_own_host(headers: &HeaderMap) -> bool {
 }
 
 /// Whether a proxy has forwarded the request.
-pub(super) fn is_forwarded(headers: &HeaderMap) -> bool {
-    ["forwarded", "x-forwarded-for", "x-real-ip", "via"].iter().any(|name| headers.contains_key(*name))
+pub(super) fn is_forwarded(request: &Parts) -> bool {
+    let headers = &request.headers;
+    // nginx adds none of these headers by itself, but this is how it asks.
+    let is_like_nginx =
+        request.version == Version::HTTP_10 && headers.get(CONNECTION).is_some_and(|value| value == "close");
+    is_like_nginx
+        || ["forwarded", "x-forwarded-for", "x-real-ip", "via"].iter().any(|name| headers.contains_key(*name))
 }
 
 /// Whether a form was sent by a page of this site. Old browsers don't tell; then the form's secret must do.

@@ -141,7 +141,7 @@ fn an_empty_status_has_every_field() {
             "cluster": "", "cluster_id": null, "health": null, "reasons": [], "leader": null, "term": 0,
             "view_epoch": 0, "voters": 0, "voters_online": 0, "observed_by": "", "consistent": false,
             "nodes": [], "workloads": [], "open_failures": 0, "alerts_firing": 0, "notifications_failed": 0,
-            "reasons_facts": [], "maintenance_until": null, "stop": null
+            "reasons_facts": [], "problem_count": 0, "maintenance_until": null, "stop": null
         })
     );
 }

@@ -3,8 +3,7 @@
 use crate::{
     DataError, Restored, Settings, Snapshot,
     backup::backup_with,
-    directory::links,
-    finish_interrupted, keep, keep_volume, last_backup, list, output,
+    change_password, finish_interrupted, keep, keep_volume, last_backup, list, output,
     restic::cleaner::{self, Cleaner},
     restore_if_needed, restore_once, save_left,
     snapshot::for_people,
@@ -13,7 +12,7 @@ use crate::{
 use cluster_core::text::ToText;
 use holdfast_common::mounts::volume::OpenView;
 use serde::Deserialize;
-use std::{env, path::Path, process::ExitCode};
+use std::{env, process::ExitCode};
 
 /// Holds the settings as JSON.
 pub const VARIABLE: &str = "HOLDFAST_DATA";
@@ -32,8 +31,8 @@ struct Request {
     json: bool,
 }
 
-/// Runs `restore-if-needed`, `keep`, `backup`, `finish`, `last-backup`, `links`, `list`, `restore`, `save-left` or `state`.
-/// Errors go to stderr.
+/// Runs `restore-if-needed`, `keep`, `backup`, `finish`, `last-backup`, `list`, `restore`, `save-left`, `state` or
+/// `change-password`. Errors go to stderr.
 pub fn main(command: &str, open_view: OpenView) -> ExitCode {
     match run(command, open_view) {
         Ok(()) => ExitCode::SUCCESS,
@@ -70,7 +69,7 @@ fn run(command: &str, open_view: OpenView) -> Result<(), DataError> {
             }
         }
         "save-left" => print_json(&save_left(settings)?)?,
-        "links" => print_json(&links::links_out_of(Path::new(&settings.path), links::SEARCH_FOR))?,
+        "change-password" => print_json(&change_password(settings)?)?,
         "state" => print_json(&state(settings)?)?,
         "backup" => {
             let snapshot = backup_with(settings, open_view)?;
@@ -83,7 +82,7 @@ fn run(command: &str, open_view: OpenView) -> Result<(), DataError> {
             if request.json { print_json(&all)? } else { print_table(&all) }
         }
         _ => {
-            let known = "restore-if-needed, keep, backup, finish, last-backup, links, list, restore, save-left and state";
+            let known = "restore-if-needed, keep, backup, finish, last-backup, list, restore, save-left, state and change-password";
             return Err(DataError::Settings(format!("{command:?} isn't one of the commands {known}")));
         }
     }

@@ -21,11 +21,9 @@ pub use directory::{
     record::{DataState, Origin},
 };
 pub use error::DataError;
-pub use restic::{
-    ResticUnavailable, available, repository::without_credentials, variables::is_store_variable,
-};
+pub use restic::{ResticUnavailable, available, password::change_password, repository::without_credentials};
 pub use restore::{Restored, keep, keep_volume, restore, restore_once};
-pub use settings::{DEFAULT_PASSWORD, DatabaseFiles, Known, KnownSnapshot, LEDGER_FILE, Settings};
+pub use settings::{DatabaseFiles, Known, KnownSnapshot, LEDGER_FILE, Settings};
 pub use snapshot::Snapshot;
 pub use start::restore_if_needed;
 

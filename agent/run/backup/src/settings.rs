@@ -1,16 +1,22 @@
 //! What the agent tells about the data of one instance.
 
-use crate::{DataError, restic::repository::Repository};
+use crate::{
+    DataError,
+    restic::{repository::Repository, variables::is_store_variable},
+};
 use cluster_core::{
     ids::{ClusterId, Generation},
-    ledger::{BackupSpec, DataLink, Hook, Secret},
+    ledger::{BackupSpec, Hook, RepositoryPassword, Secret},
     text::{
         ToText,
         catalogue::{general, secrets},
     },
     time::WallTime,
 };
-use holdfast_common::user::{User, find_group};
+use holdfast_common::{
+    private::secret_directory,
+    user::{User, find_group},
+};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
@@ -18,8 +24,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The password if the workload names none. It is public, so it keeps nothing secret.
-pub const DEFAULT_PASSWORD: &str = "holdfast";
+/// restic always needs a password. This one stands for none.
+pub(crate) const PUBLIC_PASSWORD: &str = "holdfast";
 
 /// The data of one instance, and where its snapshots are. Passed as JSON in the variable `HOLDFAST_DATA`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,9 +45,12 @@ pub struct Settings {
     /// `http://` or `https://`, or a repository in restic's notation. Snapshots are in the repository
     /// `REPOSITORY/WORKLOAD`.
     pub repository: String,
-    /// [`DEFAULT_PASSWORD`] if there is none.
+    /// The public password if there is none.
     #[serde(default)]
     pub password: Option<Secret>,
+    /// Is tried if `password` doesn't open the repository.
+    #[serde(default)]
+    pub former_password: Option<RepositoryPassword>,
     /// How many snapshots of this instance are kept: at least 1.
     pub keep: u32,
     /// Snapshots that are kept beside the last `keep`: the newest of each of the last N hours that have one, in UTC.
@@ -53,6 +62,12 @@ pub struct Settings {
     /// The same for weeks, which begin on Monday.
     #[serde(default)]
     pub keep_weekly: u32,
+    /// The same for months.
+    #[serde(default)]
+    pub keep_monthly: u32,
+    /// The same for years.
+    #[serde(default)]
+    pub keep_yearly: u32,
     /// Runs before each snapshot.
     #[serde(default)]
     pub before: Option<Hook>,
@@ -148,8 +163,6 @@ pub struct Known {
     pub may_lose_ms: u64,
     /// A person accepts the loss.
     pub accept_loss: bool,
-    /// The symbolic links out of the directory that were last reported. `None`: the cluster doesn't record them.
-    pub links: Option<Vec<DataLink>>,
 }
 
 /// A snapshot that the cluster has heard of.
@@ -174,29 +187,50 @@ pub const LEDGER_FILE: &str = "ledger";
 const LEDGER_PREFIX: &str = "ledger.";
 
 impl Settings {
+    /// For the repository that `backup` names, which may still have the password `former`.
+    #[must_use]
+    pub fn of_repository(backup: &BackupSpec, former: Option<&RepositoryPassword>) -> Self {
+        let resolved = |password: &Option<Secret>| password.as_ref().map(secret_directory::resolved);
+        Self {
+            repository: backup.to.clone(),
+            password: resolved(&backup.password),
+            former_password: former.map(|former| RepositoryPassword {
+                to: former.to.clone(),
+                password: resolved(&former.password),
+            }),
+            keep: backup.keep,
+            keep_hourly: backup.keep_longer.hourly,
+            keep_daily: backup.keep_longer.daily,
+            keep_weekly: backup.keep_longer.weekly,
+            keep_monthly: backup.keep_longer.monthly,
+            keep_yearly: backup.keep_longer.yearly,
+            ..Self::default()
+        }
+    }
+
+    /// The variables of the agent's environment that reading and writing these snapshots needs.
+    #[must_use]
+    pub fn variables(&self) -> Vec<String> {
+        let former = self.former_password.iter().flat_map(|former| &former.password);
+        let of_passwords = self.password.iter().chain(former).filter_map(|password| match password {
+            Secret::Env(name) => Some(name.clone()),
+            Secret::File(_) | Secret::Cluster(_) => None,
+        });
+        let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+        names.filter(|name| is_store_variable(name)).chain(of_passwords).collect()
+    }
+
     /// For the backups of a cluster's ledger. `path` is a directory that has nothing but [`LEDGER_FILE`]. Their
     /// repository is `REPOSITORY/ledger.CLUSTER`: no workload has such a name.
     #[must_use]
     pub fn of_ledger(
         cluster_name: &str,
         cluster: ClusterId,
-        backup: &BackupSpec,
+        repository: Self,
         path: String,
         node: String,
     ) -> Self {
-        Self {
-            workload: format!("{LEDGER_PREFIX}{cluster_name}"),
-            cluster,
-            node,
-            path,
-            repository: backup.to.clone(),
-            password: backup.password.clone(),
-            keep: backup.keep,
-            keep_hourly: backup.keep_longer.hourly,
-            keep_daily: backup.keep_longer.daily,
-            keep_weekly: backup.keep_longer.weekly,
-            ..Self::default()
-        }
+        Self { workload: format!("{LEDGER_PREFIX}{cluster_name}"), cluster, node, path, ..repository }
     }
 
     /// The newest snapshot that the cluster knows in this store, unless one of these times is as late.
@@ -265,24 +299,24 @@ impl Settings {
         let gid = find_group(name).ok_or_else(|| unknown("group", name))?;
         Ok(user.or_else(User::current).map(|user| user.with_group(gid)))
     }
+}
 
-    pub(crate) fn read_password(&self, repository: &Repository) -> Result<String, DataError> {
-        let failed = |cause| DataError::NoPassword { repository: repository.to_text(), cause };
-        let (password, place) = match &self.password {
-            None => return Ok(DEFAULT_PASSWORD.to_owned()),
-            Some(Secret::File(path)) => {
-                let text = fs::read_to_string(path)
-                    .map_err(|error| failed(general::DETAIL.with(&[path, &error])))?;
-                (text.trim_end().to_owned(), format!("the file {path}"))
-            }
-            // The agent passes the file of such a secret.
-            Some(Secret::Cluster(name)) => return Err(failed(secrets::NOT_ON_HOST.with(&[name]))),
-            Some(Secret::Env(name)) => {
-                let text = env::var(name)
-                    .map_err(|_| failed(format!("the agent's environment has no variable {name}").into()))?;
-                (text, format!("the variable {name}"))
-            }
-        };
-        if password.is_empty() { Err(failed(format!("{place} is empty").into())) } else { Ok(password) }
-    }
+pub(crate) fn read_password(password: Option<&Secret>, repository: &Repository) -> Result<String, DataError> {
+    let failed = |cause| DataError::NoPassword { repository: repository.to_text(), cause };
+    let (password, place) = match password {
+        None => return Ok(PUBLIC_PASSWORD.to_owned()),
+        Some(Secret::File(path)) => {
+            let text =
+                fs::read_to_string(path).map_err(|error| failed(general::DETAIL.with(&[path, &error])))?;
+            (text.trim_end().to_owned(), format!("the file {path}"))
+        }
+        // The agent passes the file of such a secret.
+        Some(Secret::Cluster(name)) => return Err(failed(secrets::NOT_ON_HOST.with(&[name]))),
+        Some(Secret::Env(name)) => {
+            let text = env::var(name)
+                .map_err(|_| failed(format!("the agent's environment has no variable {name}").into()))?;
+            (text, format!("the variable {name}"))
+        }
+    };
+    if password.is_empty() { Err(failed(format!("{place} is empty").into())) } else { Ok(password) }
 }

@@ -143,7 +143,11 @@ pub(crate) fn read_text(file: &Path) -> Result<String, Error> {
     holdfast_common::text_file::decode(bytes).map_err(|error| unreadable(error.to_string()))
 }
 
-async fn config(mut command: Command, options: &[&str], input: &[u8]) -> Result<(Value, Vec<String>), Error> {
+pub(crate) async fn config(
+    mut command: Command,
+    options: &[&str],
+    input: &[u8],
+) -> Result<(Value, Vec<String>), Error> {
     command.args(["config", "--format=json"]).args(options);
     let answer = program::run(command, "config", input, READ_WITHIN).await?;
     // The output doubles each `$`, so that Compose could read it again.

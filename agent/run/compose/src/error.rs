@@ -21,6 +21,7 @@ pub enum Error {
         what: String,
         why: String,
     },
+    ShellVariables(Vec<String>),
     HostPathMissing(String),
     HostPathNotCopied(String),
     LenderGivenBack {
@@ -79,6 +80,7 @@ impl ToText for Error {
             Self::Program { command, why } => compose::PROGRAM_FAILED.with(&[command, why]),
             Self::File(error) => error.to_string().into(),
             Self::Format { what, why } => compose::UNREADABLE.with(&[what, why]),
+            Self::ShellVariables(names) => compose::SHELL_VARIABLES.with(&[&Text::names(names)]),
             Self::HostPathMissing(path) => compose::HOST_PATH_MISSING.with(&[path]),
             Self::LenderGivenBack { lender, node } => relations::LENDER_GIVEN_BACK.with(&[lender, node]),
             Self::FormerLoan { source_name, lender } => relations::FORMER_LOAN.with(&[source_name, lender]),

@@ -15,6 +15,7 @@ mod packing;
 pub mod plan;
 pub mod program;
 pub mod project;
+pub mod shell;
 pub mod storage;
 pub mod supervisor;
 #[cfg(test)]

@@ -134,6 +134,27 @@ impl PlannedService {
 }
 
 impl Plan {
+    /// Whether `next` has a service with another image or command, or a new service.
+    #[must_use]
+    pub fn changes_code(&self, next: &Self) -> bool {
+        next.services.keys().any(|name| self.code_of(name) != next.code_of(name))
+    }
+
+    fn code_of(&self, name: &str) -> Option<(&str, [Option<&Value>; 2])> {
+        let definition = &self.version.project.services.get(name)?.definition;
+        Some((&self.services.get(name)?.image_id, ["entrypoint", "command"].map(|key| definition.get(key))))
+    }
+
+    /// The paths on the host of the data that the services mount.
+    #[must_use]
+    pub fn writable_sources(&self) -> BTreeSet<PathBuf> {
+        let mounts = self.services.values().flat_map(|service| service.mounts.values());
+        mounts
+            .filter(|placed| placed.mount.kind != MountKind::ReadOnlyFiles)
+            .map(|placed| placed.source.clone())
+            .collect()
+    }
+
     /// `images` has each service.
     #[must_use]
     pub fn new(version: Version, site: &Site, images: &BTreeMap<String, LocalImage>) -> Self {

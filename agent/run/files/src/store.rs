@@ -48,6 +48,9 @@ pub(crate) struct Record {
     /// For a file in a volume, the generation of the volume in which this host last installed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub generation: Option<Generation>,
+    /// The file has a secret, and release 0.5 or later has seen it in use.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub leaves_with_workload: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,6 +76,7 @@ impl Record {
             fingerprint: None,
             attributes: None,
             generation: None,
+            leaves_with_workload: false,
         }
     }
 
@@ -80,7 +84,12 @@ impl Record {
     pub fn with_content_of(self, file: &WantedFile) -> Self {
         let sha256 = file.sha256();
         let fingerprint = file.is_secret().then(|| self.fingerprint_of(&sha256));
-        Self { installed: (!file.is_secret()).then_some(sha256), fingerprint, ..self }
+        Self {
+            installed: (!file.is_secret()).then_some(sha256),
+            fingerprint,
+            leaves_with_workload: file.is_secret(),
+            ..self
+        }
     }
 
     fn fingerprint_of(&self, sha256: &str) -> String {
@@ -143,6 +152,21 @@ impl Store {
             .filter(|record| record.workloads.contains(workload))
             .map(|record| record.path.clone())
             .collect()
+    }
+
+    /// The files with secrets that this workload has outside volumes.
+    ///
+    /// Release 0.4 left such files behind at a deletion, and a unit may be running with them since. They count only if the
+    /// workload `is_known` to the cluster.
+    #[must_use]
+    pub fn secret_paths_of(&self, workload: &str, is_known: bool) -> BTreeSet<String> {
+        let has_secret =
+            |record: &&Record| record.leaves_with_workload || (is_known && record.installed.is_none());
+        let records = locked(&self.records);
+        let own = records
+            .values()
+            .filter(|record| record.workloads.contains(workload) && record.generation.is_none());
+        own.filter(has_secret).map(|record| record.path.clone()).collect()
     }
 
     /// The workloads that have files on this host.

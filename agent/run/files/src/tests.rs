@@ -325,3 +325,24 @@ fn an_outdated_original_does_not_return_to_a_volume() {
         assert_eq!(fs::read_to_string(original).unwrap(), "newest");
     }
 }
+
+#[test]
+fn a_deleted_workload_takes_only_its_secrets_along() {
+    let host = Host::new();
+    let secret = |name| host.file(name, Content::Secret(b"password".to_vec()));
+    let [plain] = host.plain(["settings"], b"port 80");
+    host.install("web", &[secret("old"), secret("key"), secret("shared"), plain]);
+    host.install("mail", &[secret("shared")]);
+
+    let store = host.store();
+    let paths = store.secret_paths_of("web", false);
+    let mut transaction = Transaction::stage_returns(store, "web", &paths).unwrap();
+    transaction.apply().unwrap();
+    transaction.commit();
+    let contents = ["old", "key", "shared", "settings"].map(|name| fs::read_to_string(host.at(name)).ok());
+    assert_eq!(
+        contents.each_ref().map(Option::as_deref),
+        [Some("original"), None, Some("password"), Some("port 80")]
+    );
+    assert!(host.store().secret_paths_of("web", true).is_empty());
+}

@@ -8,6 +8,7 @@ use crate::{
 };
 use cluster_core::text::{Text, ToText, catalogue::files};
 use std::{
+    collections::BTreeSet,
     fs::{self, File, Permissions},
     io::{self, Read},
     os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _, fchown, symlink},
@@ -65,6 +66,19 @@ impl Transaction {
         for path in
             store.paths_of(workload).iter().filter(|path| wanted.iter().all(|file| file.path != **path))
         {
+            this.begin(path).and_then(|change| change.stage_return(&store, workload)).map_err(at(path))?;
+        }
+        Ok(this)
+    }
+
+    /// Stages the return of the originals of these files of the workload.
+    pub fn stage_returns(
+        store: Arc<Store>,
+        workload: &str,
+        paths: &BTreeSet<String>,
+    ) -> Result<Self, FileError> {
+        let mut this = Self { store: store.clone(), changes: Vec::new() };
+        for path in paths {
             this.begin(path).and_then(|change| change.stage_return(&store, workload)).map_err(at(path))?;
         }
         Ok(this)

@@ -42,6 +42,7 @@ pub use reload::{first_read_at_start, reload};
 pub use settings::{ENVIRONMENT, Settings};
 pub use shutdown::{stop_agent_first, stop_for_shutdown};
 pub use slices::stop_unused_slices;
+pub use timer::{LastRun, last_run};
 pub use triggers::suspend_triggers;
 pub use unit_name::UnitNameError;
 

@@ -15,7 +15,7 @@ use crate::{
     settings::Settings,
     stop,
 };
-use cluster_core::driver::systemd::service_of;
+use cluster_core::{driver::systemd::service_of, text::Text};
 use holdfast_common::files;
 use std::{
     convert::Infallible,
@@ -94,6 +94,26 @@ async fn stop_run(of_service: &Settings, granted: &Granted) -> Result<(), System
         stop_unit(of_service, granted, &mut service, &known).await?;
     }
     Ok(())
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum LastRun {
+    /// Also if there was none since the boot, or after `systemctl reset-failed`.
+    Succeeded,
+    Failed(Text),
+    Unfinished,
+}
+
+/// How the service of `timer` has last run on this host.
+pub async fn last_run(timer: &str) -> Result<LastRun, SystemdError> {
+    let name = service_of(timer);
+    let mut service = Follower::connect(&name, None).await?;
+    let state = service.try_state().await?;
+    Ok(match state.active.as_str() {
+        "failed" => LastRun::Failed(service.end(&state).await?.describe(&name)),
+        _ if state.has_ended() => LastRun::Succeeded,
+        _ => LastRun::Unfinished,
+    })
 }
 
 /// Stops the timer of a service that is given back to systemd, if only Holdfast has started that timer on this host.

@@ -49,7 +49,9 @@ fn every_method_and_session_ends_with_its_right() {
         (&foreign("anna"), "has no role", |access| access.enforced = true),
     ];
     for (proof, why, end) in ways {
-        for (path, _) in methods::all().filter(|(_, needs)| matches!(needs, Needs::Role(_))) {
+        for (path, _) in
+            methods::all().filter(|(_, needs)| matches!(needs, Needs::Monitoring | Needs::Role(_)))
+        {
             let gate = gate(None);
             let known = KnownToken {
                 name: "ci".to_owned(),

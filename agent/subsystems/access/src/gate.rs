@@ -4,6 +4,7 @@ use crate::{
     credential::Credential,
     local::LocalRules,
     methods::{self, Needs},
+    redaction::{self, Audience},
     refusals::Refusals,
     validity::{self, Ended},
 };
@@ -69,6 +70,16 @@ impl Gate for AccessGate {
     fn admit(&self, origin: &Origin, request: &mut Request<Body>) -> Result<Requester, Status> {
         let Allowed { sender, way, needs } = self.decide(origin, request.uri().path(), request.headers())?;
         let credential = credential(way, origin, &sender);
+        let audience = match sender.role {
+            _ if !matches!(needs, Needs::Monitoring | Needs::Role(_)) => None,
+            None => Some(Audience::Monitoring),
+            Some(AccessRole::Viewer | AccessRole::Operator) => Some(Audience::Viewer),
+            Some(AccessRole::Admin) => None,
+        };
+        if let Some(filter) = audience.and_then(|audience| redaction::filter(request.uri().path(), audience))
+        {
+            request.extensions_mut().insert(filter);
+        }
         request.extensions_mut().insert(credential);
         request.extensions_mut().insert(sender);
         Ok(if needs == Needs::Node { Requester::Agent } else { Requester::Client })
@@ -95,6 +106,9 @@ impl AccessGate {
         };
         let allowed = match needs {
             Needs::Nothing => true,
+            Needs::Monitoring => {
+                sender.role.is_some() || (way == Way::LocalUser && self.local.admits_monitoring())
+            }
             Needs::Role(role) => sender.role.is_some_and(|own| own >= role),
             Needs::Node => sender.node != NodeProof::None,
             Needs::OwnHost => self.is_own_host(&sender),
@@ -112,8 +126,10 @@ impl AccessGate {
         let is_of_agent = || match (needs, certificate.holder.as_ref().map(|holder| &holder.subject)) {
             (_, Some(Subject::Client(_))) | (Needs::OwnHost, _) => false,
             (Needs::Node | Needs::Nothing, _) => true,
-            (Needs::Role(_), Some(Subject::Node(_))) => headers.contains_key(ACTOR_METADATA),
-            (Needs::Role(_), None) => {
+            (Needs::Monitoring | Needs::Role(_), Some(Subject::Node(_))) => {
+                headers.contains_key(ACTOR_METADATA)
+            }
+            (Needs::Monitoring | Needs::Role(_), None) => {
                 headers.contains_key(ACTOR_METADATA) && self.names_member(&certificate.names)
             }
         };
@@ -167,7 +183,8 @@ impl AccessGate {
             method,
         };
         if let Some(value) = headers.get(AUTHORIZATION) {
-            let (id, name, role) = self.of_token(value.to_str().unwrap_or_default())?;
+            let (id, name, role) =
+                self.read(|ledger| holder_of_token(ledger, value.to_str().unwrap_or_default()))?;
             sender.token = Some(id.into());
             (sender.name, sender.role, sender.is_certified) = (clip(&name), Some(role), false);
             return Ok((sender, Way::Token));
@@ -221,42 +238,6 @@ impl AccessGate {
             || self.live.borrow().members.values().any(|member| is_named(&member.name))
     }
 
-    /// The id of the token, its name and its role.
-    fn of_token(&self, value: &str) -> Result<(String, String, AccessRole), Status> {
-        let refused = |reason: &str, why: String| status(Code::Unauthenticated, reason, why);
-        let token = Token::parse(bearer(value))
-            .map_err(|why| refused(ErrorReason::BadToken.as_str(), why.to_string()))?;
-        let advice = "create another one with `holdfast token create`";
-        self.read(|ledger| {
-            let known = ledger.access.tokens.get(&token.id).filter(|known| known.hash == token.hash());
-            let Some(known) = known else {
-                let cluster = ledger.cluster.as_ref().map_or("", |cluster| &cluster.name);
-                let why = if token.cluster == cluster {
-                    format!("token {} doesn't exist any more; {advice}", token.id)
-                } else {
-                    format!(
-                        "token {} is for cluster {}, and this is cluster {cluster}",
-                        token.id, token.cluster
-                    )
-                };
-                return Err(refused(ErrorReason::UnknownToken.as_str(), why));
-            };
-            if known.expires_at <= clock::wall() {
-                return Err(refused(
-                    ErrorReason::TokenExpired.as_str(),
-                    format!("token {} has expired; {advice}", token.id),
-                ));
-            }
-            match known.right {
-                AccessRight::Role(role) => Ok((token.id.clone(), known.name.clone(), role)),
-                AccessRight::Join => {
-                    let why = format!("token {} only lets nodes join; {advice}", token.id);
-                    Err(refused(ErrorReason::WrongToken.as_str(), why))
-                }
-            }
-        })
-    }
-
     /// Only agents may name the sender of a request that they forward.
     fn take_forwarded(&self, headers: &HeaderMap, sender: &mut Sender) {
         let may_forward = match &sender.node {
@@ -286,6 +267,40 @@ impl AccessGate {
     }
 }
 
+/// The id of the token, its name and its role. `value` is that of the header `authorization`.
+///
+/// # Errors
+/// The token gives no role.
+pub fn holder_of_token(ledger: &Ledger, value: &str) -> Result<(String, String, AccessRole), Status> {
+    let refused = |reason: &str, why: String| status(Code::Unauthenticated, reason, why);
+    let token = Token::parse(bearer(value))
+        .map_err(|why| refused(ErrorReason::BadToken.as_str(), why.to_string()))?;
+    let advice = "create another one with `holdfast token create`";
+    let known = ledger.access.tokens.get(&token.id).filter(|known| known.hash == token.hash());
+    let Some(known) = known else {
+        let cluster = ledger.cluster.as_ref().map_or("", |cluster| &cluster.name);
+        let why = if token.cluster == cluster {
+            format!("token {} doesn't exist any more; {advice}", token.id)
+        } else {
+            format!("token {} is for cluster {}, and this is cluster {cluster}", token.id, token.cluster)
+        };
+        return Err(refused(ErrorReason::UnknownToken.as_str(), why));
+    };
+    if known.expires_at <= clock::wall() {
+        return Err(refused(
+            ErrorReason::TokenExpired.as_str(),
+            format!("token {} has expired; {advice}", token.id),
+        ));
+    }
+    match known.right {
+        AccessRight::Role(role) => Ok((token.id.clone(), known.name.clone(), role)),
+        AccessRight::Join => {
+            let why = format!("token {} only lets nodes join; {advice}", token.id);
+            Err(refused(ErrorReason::WrongToken.as_str(), why))
+        }
+    }
+}
+
 /// The token of an `authorization` header, with or without its scheme.
 fn bearer(value: &str) -> &str {
     let text = value.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
@@ -304,6 +319,7 @@ fn credential(way: Way, origin: &Origin, sender: &Sender) -> Credential {
 fn refusal(sender: &Sender, way: Way, needs: Needs) -> Status {
     let (name, method) = (&sender.name, sender.method);
     let role = match needs {
+        Needs::Monitoring => AccessRole::Viewer.name(),
         Needs::Role(role) => role.name(),
         Needs::Node | Needs::Nothing => {
             let how = match way {

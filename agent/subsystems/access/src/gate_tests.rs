@@ -24,7 +24,9 @@ pub(super) fn gate(others: Option<AccessRole>) -> AccessGate {
         name: "n1".to_owned(),
         ledger: Arc::new(LedgerLock::new(stage.ledger)),
         live: seen,
-        local: Arc::new(LocalRules::new(others)),
+        local: Arc::new(LocalRules::new(
+            others.map_or(holdfast_config::LocalAccess::Nothing, holdfast_config::LocalAccess::Role),
+        )),
         is_open: false,
         refusals: Arc::default(),
     }

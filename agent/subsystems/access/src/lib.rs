@@ -14,6 +14,7 @@ pub mod local;
 pub mod local_socket;
 pub mod methods;
 pub mod notes;
+pub mod redaction;
 mod refusals;
 pub mod secret_files;
 
@@ -29,6 +30,7 @@ use cluster_core::{ledger::AccessRole, text::Text};
 use enrolment::Enrolment;
 use gate::AccessGate;
 use holdfast_config::AgentConfig;
+use holdfast_config::LocalAccess;
 use holdfast_node::LocalNode;
 use holdfast_transport::tls::Tls;
 use local::LocalRules;
@@ -56,7 +58,6 @@ pub fn start(
     config: &AgentConfig,
     tls: Option<&Tls>,
     signer: &Arc<Signer>,
-    local_users: Option<AccessRole>,
 ) -> AccessControl {
     let enrolment = Arc::new(Enrolment { local: local.clone(), signer: signer.clone() });
     let (trouble, certificate_trouble) = watch::channel(None);
@@ -73,18 +74,17 @@ pub fn start(
     }
     let (certificates, database_certificates) = watch::channel(database_certificates::Certificates::new());
     tasks.spawn(database_certificates::Keeper { enrolment: enrolment.clone(), certificates }.run());
+    let is_open = config.insecure && tls.is_none();
+    let local_users = if is_open { LocalAccess::Role(AccessRole::Admin) } else { config.local_access };
     let gate = Arc::new(AccessGate {
         node: local.identity.node,
         name: local.identity.name.clone(),
         ledger: local.ledger.clone(),
         live: local.live.clone(),
         local: Arc::new(LocalRules::new(local_users)),
-        is_open: config.insecure && tls.is_none(),
+        is_open,
         refusals: Arc::default(),
     });
-    let findings = Findings {
-        has_foreign_tls: tls.is_some_and(|tls| !tls.is_managed()),
-        is_open_to_users: gate.local.others() == Some(AccessRole::Admin) && config.local_access.is_none(),
-    };
+    let findings = Findings { has_foreign_tls: tls.is_some_and(|tls| !tls.is_managed()) };
     AccessControl { gate, enrolment, findings, database_certificates, certificate_trouble }
 }

@@ -2,6 +2,7 @@
 //! where there is no TLS.
 
 use cluster_core::ledger::AccessRole;
+use holdfast_config::LocalAccess;
 use holdfast_transport::local_user::LocalUser;
 use std::{
     collections::BTreeMap,
@@ -15,8 +16,8 @@ const NAMES_MAX: usize = 1_024;
 
 #[derive(Debug)]
 pub struct LocalRules {
-    /// The role of users who are neither admins nor members of the group. `None`: they are refused.
-    others: Option<AccessRole>,
+    /// For users who are neither admins nor members of the group.
+    others: LocalAccess,
     group: Option<u32>,
     own_uid: u32,
     names: Mutex<BTreeMap<u32, String>>,
@@ -24,15 +25,15 @@ pub struct LocalRules {
 
 impl LocalRules {
     #[must_use]
-    pub fn new(others: Option<AccessRole>) -> Self {
+    pub fn new(others: LocalAccess) -> Self {
         let group = std::fs::read_to_string("/etc/group").ok().and_then(|text| number(&text, GROUP));
         let own_uid = rustix::process::geteuid().as_raw();
         Self { others, group, own_uid, names: Mutex::default() }
     }
 
     #[must_use]
-    pub const fn others(&self) -> Option<AccessRole> {
-        self.others
+    pub fn admits_monitoring(&self) -> bool {
+        self.others != LocalAccess::Nothing
     }
 
     /// Root and the agent's own user are admins: they can read and change the agent's files anyway.
@@ -42,7 +43,8 @@ impl LocalRules {
             return Some(AccessRole::Admin);
         }
         let is_member = self.group.is_some_and(|group| user.groups.contains(&group));
-        self.others.max(is_member.then_some(AccessRole::Operator))
+        let others = if let LocalAccess::Role(role) = self.others { Some(role) } else { None };
+        others.max(is_member.then_some(AccessRole::Operator))
     }
 
     /// The user's name in the host's own file, or the number.
@@ -80,7 +82,7 @@ mod tests {
     #[test]
     fn root_is_admin_the_group_operates_and_others_have_the_configured_role() {
         let rules = LocalRules {
-            others: Some(AccessRole::Viewer),
+            others: LocalAccess::Role(AccessRole::Viewer),
             group: Some(70),
             own_uid: 500,
             names: Mutex::default(),

@@ -6,6 +6,8 @@ use cluster_core::ledger::AccessRole::{self, Admin, Operator, Viewer};
 pub enum Needs {
     /// Anybody who reaches the port may call it.
     Nothing,
+    /// A viewer, or a user of this host without a role. That user gets only names and figures.
+    Monitoring,
     Role(AccessRole),
     /// Only the agents of members and of nodes that join.
     Node,
@@ -52,9 +54,9 @@ const METHODS: &[(&str, &[(&str, Needs)])] = &[
     (
         "holdfast.v1.ClusterService",
         &[
-            ("GetStatus", Needs::Role(Viewer)),
-            ("ListNodes", Needs::Role(Viewer)),
-            ("GetNode", Needs::Role(Viewer)),
+            ("GetStatus", Needs::Monitoring),
+            ("ListNodes", Needs::Monitoring),
+            ("GetNode", Needs::Monitoring),
             ("DrainNode", Needs::Role(Operator)),
             ("UndrainNode", Needs::Role(Operator)),
             ("StopCluster", Needs::Role(Operator)),
@@ -81,7 +83,7 @@ const METHODS: &[(&str, &[(&str, Needs)])] = &[
     (
         "holdfast.v1.FailureService",
         &[
-            ("ListFailures", Needs::Role(Viewer)),
+            ("ListFailures", Needs::Monitoring),
             ("GetFailure", Needs::Role(Viewer)),
             ("AcknowledgeFailure", Needs::Role(Operator)),
             ("UnacknowledgeFailure", Needs::Role(Operator)),
@@ -128,8 +130,8 @@ const METHODS: &[(&str, &[(&str, Needs)])] = &[
         "holdfast.v1.WorkloadService",
         &[
             ("ApplyWorkloads", Needs::Role(Admin)),
-            ("ListWorkloads", Needs::Role(Viewer)),
-            ("GetWorkload", Needs::Role(Viewer)),
+            ("ListWorkloads", Needs::Monitoring),
+            ("GetWorkload", Needs::Monitoring),
             ("StopWorkload", Needs::Role(Operator)),
             ("StartWorkload", Needs::Role(Operator)),
             ("DeleteWorkload", Needs::Role(Admin)),
@@ -157,6 +159,7 @@ const METHODS: &[(&str, &[(&str, Needs)])] = &[
             ("RestoreWorkload", Needs::Role(Admin)),
             ("DiscardData", Needs::Role(Admin)),
             ("TakeOverSnapshots", Needs::Role(Admin)),
+            ("ChangeBackupPassword", Needs::Role(Admin)),
             ("StreamLogs", Needs::Role(Viewer)),
             ("ListTransfers", Needs::Role(Viewer)),
             ("EstimateStop", Needs::Role(Admin)),

@@ -14,20 +14,15 @@ const SPREADS_WITHIN_MS: u64 = 30_000;
 pub struct Findings {
     /// Another authority signs the certificates.
     pub has_foreign_tls: bool,
-    /// All users of this host may do everything, because they could before the upgrade.
-    pub is_open_to_users: bool,
 }
 
 impl Findings {
     #[must_use]
-    pub fn notes(self, name: &str, ledger: &Ledger) -> Vec<Text> {
+    pub fn notes(self, ledger: &Ledger) -> Vec<Text> {
         let access = &ledger.access;
         let mut notes = Vec::new();
         if self.has_foreign_tls && !access.enforced {
             notes.push(status::ROLES_NOT_ENFORCED.text());
-        }
-        if self.is_open_to_users {
-            notes.push(status::LOCAL_USERS_ARE_ADMINS.with(&[&name]));
         }
         let living = ledger.nodes.values().filter(|node| node.state == NodeState::Alive).count();
         let is_alive = |node| ledger.nodes.get(node).is_some_and(|node| node.state == NodeState::Alive);
@@ -58,7 +53,7 @@ mod tests {
     #[test]
     fn an_authority_with_one_key_is_reported_after_a_while() {
         let mut ledger = TestCluster::healthy().ledger;
-        let notes = |ledger: &Ledger| Findings::default().notes("n1", ledger).join(" ");
+        let notes = |ledger: &Ledger| Findings::default().notes(ledger).join(" ");
         assert_eq!(notes(&ledger), "");
         ledger.access.authorities.push(Authority {
             id: "a".into(),
@@ -79,7 +74,7 @@ mod tests {
     #[test]
     fn wide_rights_are_reported() {
         let ledger = TestCluster::healthy().ledger;
-        let findings = Findings { has_foreign_tls: true, is_open_to_users: true };
-        assert_eq!(findings.notes("n1", &ledger).len(), 2);
+        let findings = Findings { has_foreign_tls: true };
+        assert_eq!(findings.notes(&ledger).len(), 1);
     }
 }

@@ -25,7 +25,7 @@ fn judge(is_set: bool, ledger: &Ledger) -> Option<Finding> {
     if is_set {
         return Some(Finding::ok(NAME, "[last_resort] is set."));
     }
-    has_several_hosts(ledger).then(|| {
+    is_needed(ledger).then(|| {
         Finding::warning(
             NAME,
             "This host has no [last_resort], so it can't page anybody if the cluster loses its majority.",
@@ -37,11 +37,13 @@ fn judge(is_set: bool, ledger: &Ledger) -> Option<Finding> {
 /// The same warning as a sentence for `status`. `name` is that of this node.
 #[must_use]
 pub fn note(is_set: bool, name: &str, ledger: &Ledger) -> Option<Text> {
-    (!is_set && has_several_hosts(ledger)).then(|| status::NO_LAST_RESORT.with(&[&name]))
+    (!is_set && is_needed(ledger)).then(|| status::NO_LAST_RESORT.with(&[&name]))
 }
 
-fn has_several_hosts(ledger: &Ledger) -> bool {
-    ledger.nodes.values().filter(|node| node.state != NodeState::Left).nth(1).is_some()
+/// With a channel, the alert `MajorityLost` notifies people.
+fn is_needed(ledger: &Ledger) -> bool {
+    ledger.alerting.channels.is_empty()
+        && ledger.nodes.values().filter(|node| node.state != NodeState::Left).nth(1).is_some()
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ mod clocks;
 pub mod connect;
 mod connections;
 pub mod copying;
-pub mod data_links;
+pub mod data;
 mod disk_space;
 mod disk_write;
 mod firewall;

@@ -146,7 +146,7 @@ fn problems_of(spec: &WorkloadSpec) -> Vec<Problem> {
             search.check_program("check.exec", command, false);
         }
     }
-    search.found.extend(crate::data_links::problems_of(spec));
+    search.found.extend(crate::data::links::problems_of(spec));
     search.found.extend(crate::unreplicated::mounted_databases::problems_of(spec));
     search.found
 }

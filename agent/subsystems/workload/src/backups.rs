@@ -2,12 +2,7 @@
 //! instance has a task, which ends with it. The work is done by child processes (`holdfast data …`).
 
 use crate::child;
-use cluster_core::{
-    ids::InstanceId,
-    ledger::{DataLink, Snapshot},
-    text::Text,
-    time::WallTime,
-};
+use cluster_core::{ids::InstanceId, ledger::Snapshot, text::Text, time::WallTime};
 use holdfast_backup::{DataState, KnownSnapshot, Settings, without_credentials};
 use holdfast_common::{clock, user::DEFAULT_PATH};
 use serde::de::DeserializeOwned;
@@ -38,8 +33,6 @@ const RETRY_MAX: Duration = Duration::from_secs(300);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Data {
     pub settings: Settings,
-    /// Variables of the agent's environment that the store needs.
-    pub variables: Vec<String>,
     pub every: Duration,
     /// The data was just restored, so that the newest snapshot isn't of it.
     pub restored: bool,
@@ -64,8 +57,6 @@ pub enum DataEvent {
     StartedFrom(WallTime),
     /// It has never written anything.
     StartedEmpty,
-    /// These symbolic links point out of its data directory now.
-    Links(Vec<DataLink>),
 }
 
 pub struct Backups {
@@ -165,22 +156,10 @@ impl Follower {
         }
     }
 
-    /// Reports the symbolic links out of the data directory, unless the ledger has the same ones.
-    async fn report_links(&self, settings: &Settings) {
-        let Some(known) = settings.known.as_ref().and_then(|known| known.links.as_ref()) else { return };
-        let search = run::<Vec<DataLink>>(&self.exe, "links", settings, &[]);
-        // If the directory can't be read, the snapshot fails and reports that.
-        if let Ok(Ok(found)) = timeout(STATE_WITHIN, search).await
-            && found != *known
-        {
-            self.report(DataEvent::Links(found)).await;
-        }
-    }
-
     /// The snapshot of a backup that failed only afterwards, such as in its `after` hook.
     async fn find_unreported(&self, settings: &Settings) -> Option<Snapshot> {
         let known = settings.known.as_ref()?.newest.as_ref().map(|newest| newest.taken_at);
-        let all = timeout(STATE_WITHIN, list(&self.exe, settings, &self.data.variables)).await.ok()?.ok()?;
+        let all = timeout(STATE_WITHIN, list(&self.exe, settings)).await.ok()?.ok()?;
         all.into_iter().next().filter(|newest| newest.verified && Some(newest.taken_at) > known)
     }
 
@@ -195,8 +174,7 @@ impl Follower {
         if let Err(why) = finish_interrupted(exe, &settings).await {
             tracing::warn!(instance = %self.instance, why = why.as_str(), "an interrupted backup can't be finished");
         }
-        self.report_links(&settings).await;
-        let newest = list(exe, &settings, &data.variables).await.map(|all| {
+        let newest = list(exe, &settings).await.map(|all| {
             // An older snapshot must not replace the known one. The next backup says what is wrong with the store.
             let is_complete = settings.missing_snapshot(all.iter().map(|found| found.taken_at)).is_none();
             all.into_iter().next().filter(|_| is_complete)
@@ -229,8 +207,7 @@ impl Follower {
             let order = *orders.borrow_and_update();
             let settings = self.settings.borrow().clone();
             let began = Instant::now();
-            self.report_links(&settings).await;
-            let result = save(exe, "backup", &settings, &data.variables).await;
+            let result = save(exe, "backup", &settings).await;
             has_one |= matches!(result, Ok(Some(_)));
             due = match result {
                 _ if !has_one => {
@@ -274,13 +251,8 @@ impl Follower {
 ///
 /// # Errors
 /// A sentence: why there is no new snapshot.
-pub async fn save(
-    exe: &Path,
-    command: &str,
-    settings: &Settings,
-    variables: &[String],
-) -> Result<Option<Snapshot>, Text> {
-    let written: Option<holdfast_backup::Snapshot> = run(exe, command, settings, variables).await?;
+pub async fn save(exe: &Path, command: &str, settings: &Settings) -> Result<Option<Snapshot>, Text> {
+    let written: Option<holdfast_backup::Snapshot> = run(exe, command, settings).await?;
     Ok(written.map(of_ledger))
 }
 
@@ -289,8 +261,7 @@ async fn finish_interrupted(exe: &Path, settings: &Settings) -> Result<(), Text>
     if settings.after.is_none() {
         return Ok(());
     }
-    let request = serde_json::to_value(settings).map_err(|error| error.to_string())?;
-    child::output(data_command(exe, "finish", &request, &[])).await.map(drop)
+    child::output(data_command(exe, "finish", settings, None)?).await.map(drop)
 }
 
 /// What the data directory itself says. Needs no store.
@@ -298,7 +269,7 @@ async fn finish_interrupted(exe: &Path, settings: &Settings) -> Result<(), Text>
 /// # Errors
 /// A sentence: why the directory can't be read.
 pub async fn state(exe: &Path, settings: &Settings) -> Result<DataState, Text> {
-    let state = run(exe, "state", settings, &[]);
+    let state = run(exe, "state", settings);
     timeout(STATE_WITHIN, state).await.map_err(|_| "the data directory doesn't answer".to_owned())?
 }
 
@@ -306,17 +277,13 @@ pub async fn state(exe: &Path, settings: &Settings) -> Result<DataState, Text> {
 ///
 /// # Errors
 /// A sentence: why they can't be read.
-pub async fn list(exe: &Path, settings: &Settings, variables: &[String]) -> Result<Vec<Snapshot>, Text> {
-    Ok(list_in_detail(exe, settings, variables).await?.into_iter().map(of_ledger).collect())
+pub async fn list(exe: &Path, settings: &Settings) -> Result<Vec<Snapshot>, Text> {
+    Ok(list_in_detail(exe, settings).await?.into_iter().map(of_ledger).collect())
 }
 
 /// As `list`, with what the ledger doesn't record.
-pub async fn list_in_detail(
-    exe: &Path,
-    settings: &Settings,
-    variables: &[String],
-) -> Result<Vec<holdfast_backup::Snapshot>, Text> {
-    run(exe, "list", settings, variables).await
+pub async fn list_in_detail(exe: &Path, settings: &Settings) -> Result<Vec<holdfast_backup::Snapshot>, Text> {
+    run(exe, "list", settings).await
 }
 
 /// A sentence: the store, as this node sees it, doesn't have the newest snapshot.
@@ -332,15 +299,23 @@ pub fn lacks(settings: &Settings, newest: &KnownSnapshot) -> String {
 ///
 /// # Errors
 /// A sentence: why it can't be restored.
-pub async fn restore(
+pub async fn restore(exe: &Path, settings: &holdfast_backup::Settings, id: Option<&str>) -> Result<(), Text> {
+    child::output(data_command(exe, "restore", settings, id)?).await.map(drop)
+}
+
+/// Gives the repository the password of the settings. `values` are further variables, which the settings may name.
+/// Returns whether a former password was removed.
+///
+/// # Errors
+/// A sentence: why the password can't be changed.
+pub async fn change_password(
     exe: &Path,
-    settings: &holdfast_backup::Settings,
-    variables: &[String],
-    id: Option<&str>,
-) -> Result<(), Text> {
-    let mut request = serde_json::to_value(settings).map_err(|error| error.to_string())?;
-    request["snapshot"] = id.into();
-    child::output(data_command(exe, "restore", &request, variables)).await.map(drop)
+    settings: &Settings,
+    values: Vec<(&str, String)>,
+) -> Result<bool, Text> {
+    let mut command = data_command(exe, "change-password", settings, None)?;
+    command.envs(values);
+    result_of(command).await
 }
 
 #[must_use]
@@ -355,22 +330,28 @@ pub fn of_ledger(snapshot: holdfast_backup::Snapshot) -> Snapshot {
 }
 
 /// Runs a command on the data, and reads its result. The child process is killed when this future is dropped.
-async fn run<T: DeserializeOwned>(
-    exe: &Path,
-    command: &str,
-    settings: &Settings,
-    variables: &[String],
-) -> Result<T, Text> {
-    let mut request = serde_json::to_value(settings).map_err(|error| error.to_string())?;
-    request["json"] = true.into();
-    let said = child::output(data_command(exe, command, &request, variables)).await?;
+async fn run<T: DeserializeOwned>(exe: &Path, command: &str, settings: &Settings) -> Result<T, Text> {
+    result_of(data_command(exe, command, settings, None)?).await
+}
+
+async fn result_of<T: DeserializeOwned>(command: Command) -> Result<T, Text> {
+    let said = child::output(command).await?;
     serde_json::from_str(said.lines().last().unwrap_or_default()).map_err(|error| error.to_string().into())
 }
 
-fn data_command(exe: &Path, command: &str, request: &serde_json::Value, variables: &[String]) -> Command {
-    let inherited = variables.iter().filter_map(|name| Some((name, std::env::var_os(name)?)));
+fn data_command(
+    exe: &Path,
+    command: &str,
+    settings: &Settings,
+    snapshot: Option<&str>,
+) -> Result<Command, Text> {
+    let mut request = serde_json::to_value(settings).map_err(|error| error.to_string())?;
+    request["json"] = true.into();
+    request["snapshot"] = snapshot.into();
+    let inherited =
+        settings.variables().into_iter().filter_map(|name| Some((name.clone(), std::env::var_os(name)?)));
     let mut data = Command::new(exe);
     data.args(["data", command]).env_clear().env("PATH", DEFAULT_PATH).envs(inherited);
     data.env(holdfast_backup::VARIABLE, request.to_string());
-    data
+    Ok(data)
 }

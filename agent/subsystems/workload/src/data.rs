@@ -6,7 +6,6 @@ use cluster_core::{
     ledger::{BackupSpec, BackupStatus, DATABASE_PORT, Ledger, NodeState, Slot, Workload, WorkloadSpec},
 };
 use holdfast_backup::{DatabaseFiles, Known, KnownSnapshot, Settings};
-use holdfast_common::private::secret_directory;
 use holdfast_database::protocol;
 use holdfast_guard::sys::OWN_PROGRAM;
 use holdfast_node::Identity;
@@ -64,8 +63,8 @@ pub fn settings(
         discarded: slot.map(|slot| slot.discarded.clone()).unwrap_or_default(),
 
         state_dir: Some(here.data_dir.join("data")),
-        known: slot.map(|slot| known(ledger, slot, data.may_lose_ms(), &data.path, here)),
-        ..of_store(ledger, &spec.name, backup, here)
+        known: slot.map(|slot| known(ledger, slot, data.may_lose_ms(ledger.level), &data.path, here)),
+        ..of_store(ledger, workload, backup, here)
     })
 }
 
@@ -93,25 +92,36 @@ pub fn of_database(database: &Database<'_>, here: Here<'_>) -> Option<Settings> 
             last_failed: status.error.is_some(),
             ..Known::default()
         }),
-        ..of_store(database.ledger, database.name(), backup, here)
+        ..of_store(database.ledger, database.workload, backup, here)
     })
 }
 
-fn of_store(ledger: &Ledger, name: &str, backup: &BackupSpec, here: Here<'_>) -> Settings {
+/// `backup` may be that of an earlier version, whose password and retention no longer apply.
+fn of_store(ledger: &Ledger, workload: &Workload, backup: &BackupSpec, here: Here<'_>) -> Settings {
+    let present = workload.spec.storage.backup().filter(|present| present.to == backup.to);
     Settings {
-        workload: name.to_owned(),
+        workload: workload.spec.name.clone(),
         cluster: ledger.cluster.as_ref().map(|cluster| cluster.id).unwrap_or_default(),
         node: here.name.to_owned(),
-        repository: backup.to.clone(),
-        password: backup.password.as_ref().map(secret_directory::resolved),
-        keep: backup.keep,
-        keep_hourly: backup.keep_longer.hourly,
-        keep_daily: backup.keep_longer.daily,
-        keep_weekly: backup.keep_longer.weekly,
         former_clusters: former_clusters(ledger),
         lost_hosts: lost_hosts(ledger, here.node),
-        ..Settings::default()
+        ..Settings::of_repository(present.unwrap_or(backup), workload.former_password.as_deref())
     }
+}
+
+/// The settings for the ledger's own backups, of the directory `path`. `None` if there are none.
+#[must_use]
+pub fn of_ledger(ledger: &Ledger, path: String, here: Here<'_>) -> Option<Settings> {
+    let (backup, cluster) = (ledger.backup.as_ref()?, ledger.cluster.as_ref()?);
+    let repository = Settings::of_repository(&backup.spec, backup.former_password.as_ref());
+    let newest =
+        newest(&backup.status).map(|newest| KnownSnapshot { store: backup.spec.to.clone(), ..newest });
+    Some(Settings {
+        former_clusters: former_clusters(ledger),
+        lost_hosts: lost_hosts(ledger, here.node),
+        known: Some(Known { newest, ..Known::default() }),
+        ..Settings::of_ledger(&cluster.name, cluster.id, repository, path, here.name.to_owned())
+    })
 }
 
 fn newest(backup: &BackupStatus) -> Option<KnownSnapshot> {
@@ -159,6 +169,5 @@ fn known(ledger: &Ledger, slot: &Slot, may_lose_ms: u64, path: &str, here: Here<
         last_sign,
         may_lose_ms,
         accept_loss: slot.loss_accepted.is_some_and(|accepted| accepted.any_data),
-        links: Some(slot.backup.iter().flat_map(|backup| backup.links.clone()).collect()),
     }
 }

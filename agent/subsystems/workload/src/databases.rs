@@ -46,7 +46,6 @@ pub struct Download {
     pub order: u64,
     pub snapshot: Option<String>,
     pub settings: Settings,
-    pub variables: Vec<String>,
 }
 
 /// What the server is to get next.
@@ -146,12 +145,12 @@ impl Databases {
 }
 
 async fn fetch(exe: PathBuf, download: Download, latest: watch::Sender<Latest>) {
-    let Download { order, snapshot, mut settings, variables } = download;
+    let Download { order, snapshot, mut settings } = download;
     let dir = Path::new(&settings.path).with_file_name(DOWNLOAD);
     settings.path = dir.display().to_string();
     // What an earlier order has left would be taken for this snapshot.
     let _absent = tokio::task::spawn_blocking(move || std::fs::remove_dir_all(dir)).await;
-    let ended = backups::restore(&exe, &settings, &variables, snapshot.as_deref()).await;
+    let ended = backups::restore(&exe, &settings, snapshot.as_deref()).await;
     latest.send_modify(|known| known.download = Some((order, ended.map_err(String::from))));
 }
 

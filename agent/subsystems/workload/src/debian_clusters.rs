@@ -3,7 +3,7 @@
 //! The agent does it, because a server doesn't run as root.
 
 use holdfast_database::postgresql::update_listing;
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -12,30 +12,29 @@ const REVIEW_EVERY: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub struct DebianClusters {
-    has_databases: watch::Sender<bool>,
+    paths: watch::Sender<Vec<PathBuf>>,
     task: Option<AbortOnDropHandle<()>>,
 }
 
 impl DebianClusters {
     /// Without a database on this host, the clusters are reviewed only once.
-    pub fn watch(&mut self, has_databases: bool) {
-        self.has_databases.send_if_modified(|known| std::mem::replace(known, has_databases) != has_databases);
-        self.task.get_or_insert_with(|| {
-            AbortOnDropHandle::new(tokio::spawn(review(self.has_databases.subscribe())))
-        });
+    pub fn watch(&mut self, paths: Vec<PathBuf>) {
+        self.paths.send_if_modified(|known| std::mem::replace(known, paths) != *known);
+        self.task.get_or_insert_with(|| AbortOnDropHandle::new(tokio::spawn(review(self.paths.subscribe()))));
     }
 }
 
-async fn review(mut has_databases: watch::Receiver<bool>) {
+async fn review(mut paths: watch::Receiver<Vec<PathBuf>>) {
     let mut known = Vec::new();
     loop {
-        let pause = if *has_databases.borrow_and_update() { REVIEW_EVERY } else { Duration::MAX };
-        let errors = tokio::task::spawn_blocking(update_listing).await.unwrap_or_default();
+        let present = paths.borrow_and_update().clone();
+        let pause = if present.is_empty() { Duration::MAX } else { REVIEW_EVERY };
+        let errors = tokio::task::spawn_blocking(move || update_listing(&present)).await.unwrap_or_default();
         for error in errors.iter().filter(|error| !known.contains(*error)) {
             tracing::warn!(%error, "can't change whether Debian's tools list a cluster of PostgreSQL");
         }
         known = errors;
-        if let Ok(Err(_)) = tokio::time::timeout(pause, has_databases.changed()).await {
+        if let Ok(Err(_)) = tokio::time::timeout(pause, paths.changed()).await {
             return;
         }
     }

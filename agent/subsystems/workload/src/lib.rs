@@ -24,6 +24,7 @@ pub mod preparations;
 mod probe;
 pub mod readiness;
 pub mod supervisor;
+pub mod timer_runs;
 pub mod units;
 pub mod unsaved_data;
 mod weaknesses;

@@ -108,7 +108,7 @@ async fn prepare(
     if spec.driver.capabilities().runs_host_command {
         check_user(settings.clone()).await?;
     }
-    let found = backups::list(&exe, &settings, &drivers::store_variables(&spec)).await?;
+    let found = backups::list(&exe, &settings).await?;
     match settings.missing_snapshot(found.iter().map(|found| found.taken_at)) {
         Some(newest) => Err(backups::lacks(&settings, newest).into()),
         None => Ok(()),

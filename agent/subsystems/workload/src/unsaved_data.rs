@@ -4,7 +4,6 @@
 use crate::{
     backups,
     data::{self, Here},
-    drivers,
 };
 use cluster_core::{
     ids::{Generation, NodeId},
@@ -36,7 +35,6 @@ pub struct UnsavedData {
 struct Job {
     command: &'static str,
     settings: Settings,
-    variables: Vec<String>,
     after: Duration,
     /// When a person ordered another attempt.
     order: Option<WallTime>,
@@ -92,7 +90,6 @@ fn jobs(
         let settings = data::settings(ledger, workload, &workload.spec, index, generation, here)?;
         Some(Settings { path: path.to_owned(), ..settings })
     };
-    let variables = drivers::store_variables(&workload.spec);
     let mut jobs = Vec::new();
     let newest = slot.data.as_ref().filter(|newest| {
         newest.node == here.node && !newest.saved && newest.until.is_some() && slot.placement.is_none()
@@ -102,18 +99,12 @@ fn jobs(
         let settings = Settings { after_crash: slot.last == InstanceState::Failed, ..settings };
         let order = slot.backup.as_ref().and_then(|backup| backup.ordered_at);
         let after = if waits || order.is_some() { Duration::ZERO } else { NEWEST_AFTER };
-        let job = Job { command: "last-backup", settings, variables: variables.clone(), after, order };
+        let job = Job { command: "last-backup", settings, after, order };
         jobs.push((newest.generation, job));
     }
     let left = slot.left.iter().filter(|left| left.is_unsaved_on(here.node, here.name));
     for (left, settings) in left.filter_map(|left| Some((left, settings(left.generation, &left.path)?))) {
-        let job = Job {
-            command: "save-left",
-            settings,
-            variables: variables.clone(),
-            after: Duration::ZERO,
-            order: None,
-        };
+        let job = Job { command: "save-left", settings, after: Duration::ZERO, order: None };
         jobs.push((left.generation, job));
     }
     jobs
@@ -130,7 +121,7 @@ async fn save(
     sleep(job.after).await;
     let mut pause = RETRY_MIN;
     loop {
-        let saved = backups::save(&exe, job.command, &job.settings, &job.variables).await;
+        let saved = backups::save(&exe, job.command, &job.settings).await;
         if let Err(why) = &saved {
             tracing::warn!(
                 workload,

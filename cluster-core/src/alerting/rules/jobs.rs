@@ -32,6 +32,15 @@ impl Evaluation<'_> {
         }
     }
 
+    pub(super) fn failed_timers(&mut self) {
+        for (name, node, why) in self.view.ledger.failed_timers() {
+            let key = format!("JobFailed/{name}/timer");
+            if self.holding.insert(key.clone()) {
+                self.drafts.push((key, text::jobs::failed_timer(name, &node.profile.name, why)));
+            }
+        }
+    }
+
     pub(super) fn overdue_runs(&mut self) {
         for (name, workload) in self.view.ledger.workloads.marked(Mark::Overdue) {
             if let Some(overdue) = workload.overdue.as_ref().filter(|_| !workload.deleted) {

@@ -52,7 +52,7 @@ fn expected_time(workload: &Workload, index: u32, placement: &Placement) -> Dura
         Duration::ZERO
     } else {
         let spec = workload.spec_of(placement);
-        Duration::from_millis(spec.hands_over_within_ms() + spec.recovery.stop_timeout_ms)
+        Duration::from_millis(spec.hands_over_within_ms() + spec.planned_stop_ms())
     }
 }
 

@@ -1,5 +1,6 @@
 //! Scenarios: an instance doesn't exit when it is told to stop.
 
+use crate::ledger::STOP_TIMEOUT_MS;
 use crate::{
     ledger::Body,
     recovery::harness::{Play, replicas},
@@ -9,9 +10,12 @@ use crate::{
 fn a_stop_that_hangs_is_reported_until_the_instance_exits() {
     let stop = Body::WorkloadStopped { name: "web".to_owned() };
     let restart = Body::WorkloadRestarted { name: "web".to_owned() };
-    for (order, stop_timeout_ms, reported_after_ms) in
-        [(&stop, 10_000, 60_000), (&stop, 200_000, 200_000), (&restart, 200_000, 60_000)]
-    {
+    for (order, stop_timeout_ms, reported_after_ms) in [
+        (&stop, 20_000, 60_000),
+        (&stop, STOP_TIMEOUT_MS, 90_000),
+        (&stop, 200_000, 200_000),
+        (&restart, 200_000, 60_000),
+    ] {
         let mut play = Play::new(&[""; 3]);
         let mut spec = replicas("web", 1);
         spec.recovery.stop_timeout_ms = stop_timeout_ms;

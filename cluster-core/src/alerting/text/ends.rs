@@ -75,6 +75,7 @@ fn resolution(ledger: &Ledger, alert: &Alert) -> Text {
         "JobFailed" if is_wanted && failure.is_some_and(|failure| failure.recovered_at.is_some()) => {
             ends::JOB_COMPLETED.with(&[&label("workload")])
         }
+        "JobFailed" if alert.failure.is_none() => ends::NO_FAILED_RUN.with(&[&label("workload")]),
         "JobOverdue" if ledger.desired(label("workload")) > 0 => {
             ends::NO_RUN_OVERDUE.with(&[&label("workload")])
         }

@@ -4,7 +4,10 @@ use crate::{
     alerting::{rules::Draft, text},
     ids::FailureId,
     ledger::{Failure, Kind, Ledger, OverdueReason, OverdueRun, Severity, Workload},
-    text::{Text, catalogue::alerts},
+    text::{
+        Text,
+        catalogue::{alerts, instances},
+    },
 };
 use std::collections::BTreeMap;
 
@@ -34,6 +37,18 @@ pub(in crate::alerting) fn failed(
         labels,
         summary: alerts::JOB_FAILED.with(&[&name, &reason]),
         description: lines,
+    }
+}
+
+pub(in crate::alerting) fn failed_timer(workload: &str, node: &str, reason: &Text) -> Draft {
+    let labels = [("workload", workload), ("node", node)];
+    Draft {
+        name: "JobFailed",
+        severity: Severity::Critical,
+        failure: None,
+        labels: BTreeMap::from(labels.map(|(key, value)| (key.to_owned(), value.to_owned()))),
+        summary: alerts::JOB_FAILED.with(&[&workload, reason]),
+        description: vec![instances::TIMER_FAILED_ADVICE.with(&[&workload, &node])],
     }
 }
 

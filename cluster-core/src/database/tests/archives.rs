@@ -16,6 +16,7 @@ impl Story {
             every_ms: EVERY_MS,
             keep_ms: EVERY_MS,
             password: None,
+            no_password: true,
             test_every_ms: EVERY_MS,
         };
         let mut story = Self::whole(|spec| spec.archive = Some(archive));

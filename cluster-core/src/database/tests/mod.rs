@@ -394,6 +394,7 @@ fn a_restore_ends_the_primary_only_after_its_download() {
         before: None,
         after: None,
         keep_longer: Default::default(),
+        no_password: true,
     };
     let mut story = Story::whole(|spec| spec.backup = Some(backup));
     story.0.ok(Body::RestoreOrdered { name: "db".to_owned(), index: 0, snapshot: None });

@@ -1,6 +1,7 @@
 //! Checks with `on_failure = "alert"`. They decide neither whether an instance serves nor whether it is restarted.
 
 use super::state::CheckResult;
+use crate::text::redaction::check_without_credentials;
 use crate::{
     ids::NodeId,
     ledger::{Ledger, Workload, WorkloadSpec, instances::apply::ReportedInstance},
@@ -18,7 +19,12 @@ pub struct FailingCheck<'w> {
 impl FailingCheck<'_> {
     #[must_use]
     pub fn describe(&self, ledger: &Ledger, workload: &str) -> Text {
-        checks::FAILS_ON.with(&[&workload, &self.name, &ledger.node_name(self.node), &self.result.output])
+        checks::FAILS_ON.with(&[
+            &workload,
+            &check_without_credentials(self.name),
+            &ledger.node_name(self.node),
+            &self.result.output,
+        ])
     }
 }
 

@@ -1,6 +1,7 @@
 //! Applies what nodes report about the health checks of their instances.
 
 use super::state::{CheckResult, CheckSpec, READY_CHECK};
+use crate::text::redaction::check_without_credentials;
 use crate::{
     ledger::{
         Feature, InstanceState, Ledger, Method, Placement, WorkloadSpec, apply::Entry,
@@ -42,6 +43,8 @@ impl Ledger {
         let Some(failed_ms) = spec.check(check).map(failed_for_ms).or(is_readiness.then_some(0)) else {
             return;
         };
+        let shown =
+            if self.has(Feature::SafeDefaults) { check_without_credentials(check) } else { check.to_owned() };
         let interrupted_since = self.interruption(name, reported.index).map(|known| known.since);
         // An instance that isn't ready yet must not count as serving when its start is reported.
         let is_early =
@@ -56,7 +59,7 @@ impl Ledger {
         });
         let Some(placement) = placement else { return };
         let output = output.clipped(CHECK_OUTPUT_BYTES);
-        let evidence = records::CHECK_FAILED.with(&[&check, &output]);
+        let evidence = records::CHECK_FAILED.with(&[&shown, &output]);
         let passed_since = placement.checks.get(check).filter(|known| known.passing).map(|known| known.since);
         let ago = |ms: u64| WallTime(entry.now.0.saturating_sub(ms));
         let last_well_at = match passed_since {

@@ -1,5 +1,5 @@
-//! Keeps a service on the host to which its volume has given its files back, because no other host has them. In force from
-//! feature level 5 on.
+//! Keeps a service on the only host that has its files: a volume has given them back there, or the service was seen to write
+//! a database there. In force from feature level 5 on.
 
 use super::place::{DataPlace, Wait};
 use crate::{
@@ -8,6 +8,7 @@ use crate::{
     ledger::{
         Feature, Kind, Ledger, Lineage, Mark, Node, ProgramId, Slot, VolumeEnd, Workload, WorkloadSpec,
     },
+    limits::WORKLOADS_MAX,
     lineage::{Question, abandoned, known_lineages},
     recovery::places::fulfils,
 };
@@ -19,6 +20,17 @@ pub struct HomeDirectory {
     pub node: Option<NodeId>,
     pub host: String,
     pub path: String,
+    /// `path` is a database that the service was seen to write, so nobody has chosen this. From feature level 6 on.
+    #[serde(default, skip_serializing_if = "crate::ledger::is_default")]
+    pub is_observed: bool,
+}
+
+impl Workload {
+    /// The database that keeps it on its host, until its file says what happens to its data.
+    #[must_use]
+    pub fn observed_database(&self) -> Option<&HomeDirectory> {
+        self.directory.as_deref().filter(|home| home.is_observed && self.spec.has_undeclared_data())
+    }
 }
 
 impl Ledger {
@@ -72,14 +84,59 @@ impl Ledger {
     /// Pins the workload to the host of its directory. Called at a give-back, at the workload's creation, and for each version
     /// without `data`. With `data`, the pin lasts only until the first start, because snapshots can move the files from then on.
     pub(in crate::ledger) fn keep_at_directory(&mut self, name: &str) {
-        let given_back = self.workloads.get(name).and_then(|workload| self.given_back_volume(&workload.spec));
+        let left = self.left_databases.remove(name);
+        let Some(workload) = self.workloads.get(name) else { return };
+        let given_back = self.given_back_volume(&workload.spec);
+        // A volume finds its first files by itself.
+        let left =
+            left.filter(|_| workload.spec.kind == Kind::Singleton && !workload.spec.storage.has_volume());
+        if workload.spec.no_data || left.is_some() {
+            let directory = left.filter(|_| !workload.spec.no_data).map(Box::new);
+            return self
+                .workloads
+                .get_mut(name)
+                .into_iter()
+                .for_each(|workload| workload.directory.clone_from(&directory));
+        }
         let Some((lineage, host)) = given_back else { return };
         let node = self.node_by_name(&host).map(|(id, _)| id);
         if let Some(workload) = self.workloads.get_mut(name)
             && (!workload.spec.storage.has_snapshots()
                 || workload.slots.values().all(|slot| slot.data.is_none()))
         {
-            workload.directory = Some(Box::new(HomeDirectory { node, host, path: lineage.path }));
+            workload.directory =
+                Some(Box::new(HomeDirectory { node, host, path: lineage.path, is_observed: false }));
+        }
+    }
+
+    /// Pins a singleton to the node on which it runs and writes this database.
+    pub(in crate::ledger) fn keep_at_database(&mut self, name: &str, node: NodeId, path: &str) {
+        let is_new = self.workloads.get(name).is_some_and(|workload| {
+            workload.directory.is_none()
+                && workload.spec.has_undeclared_data()
+                && workload.placed().any(|placed| placed.node == node)
+                // Its volume is about to give the files back.
+                && Volume::of_service(self, name).is_none()
+        });
+        let home = HomeDirectory {
+            node: Some(node),
+            host: self.node_name(node),
+            path: path.to_owned(),
+            is_observed: true,
+        };
+        if is_new && let Some(workload) = self.workloads.get_mut(name) {
+            workload.directory = Some(Box::new(home));
+        }
+    }
+
+    /// Call it before a deleted workload is removed.
+    pub(in crate::ledger) fn note_left_database(&mut self, name: &str) {
+        let home = self.workloads.get(name).and_then(|workload| workload.directory.as_deref());
+        if let Some(home) = home.filter(|home| home.is_observed).cloned() {
+            if self.left_databases.len() >= WORKLOADS_MAX {
+                self.left_databases.pop_first();
+            }
+            self.left_databases.insert(name.to_owned(), home);
         }
     }
 

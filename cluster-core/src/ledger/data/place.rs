@@ -170,7 +170,9 @@ impl Ledger {
         let wait = match begins_from.map(|from| last_sign.since_ms(from)) {
             None => Wait::NoSnapshot,
             // Clocks differ, so no span is short enough for a limit of zero.
-            Some(ms) if ms > data.may_lose_ms() || data.may_lose_ms() == 0 => Wait::LosesTooMuch(ms),
+            Some(ms) if ms > data.may_lose_ms(self.level) || data.may_lose_ms(self.level) == 0 => {
+                Wait::LosesTooMuch(ms)
+            }
             _ if slot.left.len() >= LEFT_MAX => Wait::TooMuchLeft,
             _ if node.is_some_and(Node::is_left_behind) => Wait::NotAccepted,
             _ => self.wait_for(node, workload.spec.move_after(), last_sign),

@@ -62,6 +62,9 @@ pub struct LedgerBackup {
     /// When `spec` was set.
     pub since: WallTime,
     pub status: BackupStatus,
+    /// The password that the repository still has. From feature level 6 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub former_password: Option<crate::ledger::RepositoryPassword>,
 }
 
 /// What happens to an instance's data before its start.

@@ -34,9 +34,18 @@ pub struct ArchiveSpec {
     pub password: Option<Secret>,
     /// The time between test restores. Zero: only on request.
     pub test_every_ms: u64,
+    /// The operator has chosen to have no password. From feature level 6 on.
+    #[serde(default, skip_serializing_if = "crate::ledger::is_default")]
+    pub no_password: bool,
 }
 
 impl ArchiveSpec {
+    /// As `BackupSpec::lacks_password`.
+    #[must_use]
+    pub const fn lacks_password(&self) -> bool {
+        self.password.is_none() && !self.no_password
+    }
+
     /// Why pgBackRest can't use this repository.
     #[must_use]
     pub fn fault_of_repository(to: &str) -> Option<&'static str> {

@@ -95,6 +95,7 @@ impl ServerReport {
             software.release = clip(&software.release, NAME_BYTES);
             software.collation = clip(&software.collation, NAME_BYTES);
             software.missing_extensions = clip(&software.missing_extensions, SENTENCE_BYTES);
+            software.logins = software.logins.filter(|_| ledger.has(Feature::SafeDefaults));
         }
         stored.volume.iter_mut().for_each(|volume| volume.limit(ledger.level));
         if !ledger.has(Feature::ProvenRestores) {
@@ -248,4 +249,7 @@ pub struct ServerSoftware {
     pub collation: String,
     /// The extensions that a database uses, and this host lacks. Separated by commas.
     pub missing_extensions: String,
+    /// A checksum of the rules in its `pg_hba.conf` and `pg_ident.conf`. From feature level 6 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub logins: Option<u32>,
 }

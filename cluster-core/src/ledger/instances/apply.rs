@@ -107,6 +107,9 @@ impl Ledger {
             Report::StopTimeout { ms } => {
                 self.placement_mut(reported).into_iter().for_each(|p| p.stop_timeout_ms = Some(*ms));
             }
+            // The end of an evicted instance has this event already.
+            Report::KilledAtStop if self.placement_mut(reported).is_some_and(|p| p.evicted.is_some()) => {}
+            Report::KilledAtStop => self.add_exited_event(entry, reported, &records::KILLED_AT_STOP.text()),
             Report::MemoryKills { count } => self.apply_memory_kills(entry, reported, *count),
             Report::PortsChosen { ports } => self.apply_ports_chosen(reported, ports),
             Report::Finished => self.apply_finished(entry, reported),

@@ -91,6 +91,8 @@ pub enum Report {
     StopTimeout {
         ms: u64,
     },
+    /// A planned stop had to kill the instance. Feature level 6.
+    KilledAtStop,
     /// The kernel has killed processes of the instance for lack of memory, and its main process lives. `count`: since the
     /// last such report. Feature level 3.
     MemoryKills {

@@ -67,6 +67,7 @@ impl Ledger {
         if workload.deleted && workload.slots.values().all(|slot| slot.placement.is_none()) {
             let slots = workload.slots.clone();
             self.secrets.suspend_rotation(workload);
+            self.note_left_database(name);
             self.end_volume(name, VolumeEnd::Deleted);
             self.workloads.remove(name);
             slots.into_iter().for_each(|(index, slot)| self.retire_data(name, index, slot));

@@ -46,6 +46,29 @@ pub enum Concern {
     AddressDenied,
     /// Containers that no workload runs share a network with the project on this host. From feature level 5 on.
     Neighbours,
+    /// A singleton without `data` writes a database here, and so stays here. The text is the file's path. From feature
+    /// level 6 on, as are those below.
+    OnlyDatabase,
+    /// The last run of a timer's service has failed here.
+    FailedRun,
+    /// The new program of a failing update may have changed the data here. See `Workload::may_migrate_data`.
+    ChangedData,
+    /// It certainly hasn't. The text is the version of that update.
+    UnchangedData,
+}
+
+impl Examination {
+    pub(in crate::ledger) fn needs_level_6(&self) -> bool {
+        self.observations.values().flatten().any(|one| one.concern >= Concern::OnlyDatabase)
+    }
+
+    /// The workloads and the paths of `Concern::OnlyDatabase`.
+    pub(in crate::ledger) fn only_databases(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.observations.iter().filter_map(|(name, all)| {
+            let found = all.iter().find(|one| one.concern == Concern::OnlyDatabase)?;
+            Some((name.as_str(), found.text.as_str()))
+        })
+    }
 }
 
 impl Node {
@@ -53,6 +76,12 @@ impl Node {
     pub fn observations(&self, workload: &str) -> &[HostObservation] {
         let found = self.examination.as_ref().and_then(|found| found.observations.get(workload));
         found.map_or(&[], Vec::as_slice)
+    }
+
+    /// The workloads about which the host has this concern, with what it says.
+    pub fn concerned(&self, concern: Concern) -> impl Iterator<Item = (&str, &Text)> {
+        let names = self.examination.iter().flat_map(|found| found.observations.keys());
+        names.filter_map(move |name| Some((name.as_str(), self.observed(name, concern)?)))
     }
 
     /// What the host says about this concern.
@@ -83,6 +112,9 @@ impl Ledger {
         )?;
         if let Some(node) = self.nodes.get_mut(&node) {
             node.examination = Some(found.clone());
+        }
+        for (name, path) in found.only_databases() {
+            self.keep_at_database(name, node, path);
         }
         Ok(Reply::Done)
     }

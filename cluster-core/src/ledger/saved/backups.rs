@@ -2,7 +2,8 @@
 
 use crate::{
     ledger::{
-        BackupSpec, BackupStatus, Ledger, LedgerBackup, Rejection, RejectionReason, Reply, Secret, Snapshot,
+        BackupOf, BackupSpec, BackupStatus, Feature, Ledger, LedgerBackup, Rejection, RejectionReason, Reply,
+        Secret, Snapshot,
         apply::{Entry, Outcome, reject},
         validate::ensure,
         workloads::validate_runtime,
@@ -23,7 +24,8 @@ impl Ledger {
     ) -> Outcome {
         if let Some(spec) = spec {
             validate_runtime::backup("the ledger's backup", spec)?;
-            ensure(!matches!(spec.password, Some(Secret::Cluster(_))), || secrets::NOT_FOR_LEDGER.text())?;
+            let is_secret = matches!(spec.password, Some(Secret::Cluster(_)));
+            ensure(!is_secret || self.has(Feature::BackupPasswords), || secrets::NOT_FOR_LEDGER.text())?;
         }
         if self.backup.as_ref().map(|backup| &backup.spec) == spec {
             return Ok(Reply::Done);
@@ -32,10 +34,15 @@ impl Ledger {
             Some(spec) => events::LEDGER_BACKUP_SET.with(&[&self.span(spec.every_ms)]),
             None => events::LEDGER_BACKUP_REMOVED.text(),
         };
+        let present = self.repository(&BackupOf::Ledger).filter(|_| self.has(Feature::BackupPasswords));
+        let former_password = present.zip(spec).and_then(|(present, new)| present.former_with(new));
         self.backup = spec.map(|spec| {
             let (spec, status) = (spec.clone(), BackupStatus::default());
-            Box::new(LedgerBackup { spec, since: entry.now, status })
+            Box::new(LedgerBackup { spec, since: entry.now, status, former_password })
         });
+        spec.and_then(|spec| spec.password.as_ref()?.name())
+            .into_iter()
+            .for_each(|name| self.note_backup_password(name));
         self.operator_event(entry, "ledger", summary);
         Ok(Reply::Done)
     }

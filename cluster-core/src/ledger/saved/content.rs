@@ -18,6 +18,18 @@ use crate::{
 const RESTORED: &str = "the ledger was restored into a new cluster";
 
 impl Ledger {
+    /// A copy for a file or a backup. It lacks the passwords that Holdfast has chosen itself, and a restored cluster chooses
+    /// new ones.
+    #[must_use]
+    pub fn without_own_passwords(&self) -> Self {
+        let mut copy = Self { link_key: None, ..self.clone() };
+        for (name, _) in self.workloads.iter().filter(|(_, workload)| workload.roles.is_some()) {
+            let roles = copy.workloads.get_mut(name).and_then(|workload| workload.roles.as_mut());
+            roles.into_iter().for_each(|roles| roles.secret.clear());
+        }
+        copy
+    }
+
     /// The origin and the content for a cluster that takes them over at `now`. `saved_at` is when this ledger was
     /// saved.
     #[must_use]

@@ -79,6 +79,7 @@ fn backup_spec(every_ms: u64) -> BackupSpec {
         before: None,
         after: None,
         keep_longer: KeepLonger::default(),
+        no_password: true,
     }
 }
 

@@ -84,6 +84,7 @@ impl Ledger {
         ensure(others().count() < SECRETS_MAX && bytes <= bytes_max, || {
             secrets::TOO_MANY.with(&[&SECRETS_MAX, &(bytes_max >> 20)])
         })?;
+        self.keep_backup_password(entry, name);
         let stored = StoredSecret {
             key,
             sealed: sealed.clone(),
@@ -103,6 +104,11 @@ impl Ledger {
         let workloads = self.users_of_secrets().remove(name).unwrap_or_default();
         let mut users: Vec<String> = workloads.iter().map(|workload| workload.spec.name.clone()).collect();
         users.extend(self.alerting.users_of_secret(name));
+        for repository in self.repositories().filter(|repository| repository.uses_secret(name)) {
+            if !users.iter().any(|user| user == repository.of.name()) {
+                users.push(repository.of.name().to_owned());
+            }
+        }
         if !users.is_empty() {
             return Err(reject(
                 RejectionReason::NotEmpty,
@@ -110,6 +116,7 @@ impl Ledger {
             ));
         }
         self.secrets.values.remove(name);
+        self.secrets.backup_passwords.remove(name);
         self.operator_event(entry, name, secrets::DELETED.with(&[&name]));
         Ok(())
     }
@@ -123,7 +130,7 @@ impl Ledger {
 
     /// The nodes keep such keys, because older backups need them.
     fn forget_unused_keys(&mut self) {
-        let Secrets { keys, values, suspended: _ } = &mut self.secrets;
+        let Secrets { keys, values, suspended: _, backup_passwords: _ } = &mut self.secrets;
         let newest = keys.last().map(|key| key.id);
         let used: BTreeSet<KeyId> =
             values.values().flat_map(StoredSecret::all_values).map(|value| value.key).chain(newest).collect();
@@ -140,16 +147,24 @@ impl Ledger {
             let key = SecretKey { id, holders: BTreeSet::new(), has_former_holder: true, is_exported: true };
             self.secrets.keys.insert(0, key);
         }
-        let mut free = name.to_owned();
-        let mut number = 0;
-        while self.secrets.values.contains_key(&free) {
-            number += 1;
-            let suffix = format!(".restored-{number}");
-            free = name.chars().take(NAME_BYTES - suffix.len()).chain(suffix.chars()).collect();
-        }
+        let free = self.secrets.free_name(name, "restored");
         if free != name {
             self.operator_event(entry, name, secrets::RENAMED.with(&[&name, &free]));
         }
         self.secrets.values.insert(free, saved);
+    }
+}
+
+impl Secrets {
+    /// `name`, or `name.KIND-1` and so on if a secret has that name.
+    pub(in crate::ledger) fn free_name(&self, name: &str, kind: &str) -> String {
+        let mut free = name.to_owned();
+        let mut number = 0;
+        while self.values.contains_key(&free) {
+            number += 1;
+            let suffix = format!(".{kind}-{number}");
+            free = name.chars().take(NAME_BYTES - suffix.len()).chain(suffix.chars()).collect();
+        }
+        free
     }
 }

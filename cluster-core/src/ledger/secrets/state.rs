@@ -22,6 +22,10 @@ pub struct Secrets {
     /// The unfinished rotations of deleted workloads, by name. From feature level 5 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub suspended: BTreeMap<String, Rotation>,
+    /// The names of those that have been the password of a backup repository, which outlasts its workload and its settings.
+    /// From feature level 6 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub backup_passwords: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,13 +4,14 @@
 use crate::{
     ids::NodeId,
     ledger::{
-        EventType, Ledger, RejectionReason, Reply, VoterSettings,
+        EventType, Feature, Ledger, NodeState, RejectionReason, Reply, VoterSettings,
         apply::{Entry, Outcome, reject},
     },
     text::{
         Text,
         catalogue::{events, rejections},
     },
+    voters::{self, REDUNDANT_VOTERS},
 };
 
 /// A shorter time would move votes at every restart of a host or of an agent.
@@ -18,6 +19,20 @@ const TIMEOUT_MIN_MS: u64 = 10_000;
 const TIMEOUT_MAX_MS: u64 = 7 * 24 * 3_600_000;
 
 impl Ledger {
+    /// Keeps `expects_failover` up to date after each entry.
+    pub(in crate::ledger) fn note_expected_failover(&mut self) {
+        let has_enough_hosts = || {
+            self.nodes
+                .values()
+                .filter(|node| node.state != NodeState::Left)
+                .nth(REDUNDANT_VOTERS - 1)
+                .is_some()
+        };
+        self.expects_failover = self.has(Feature::SafeDefaults)
+            && voters::settings(self).count > 1
+            && (self.expects_failover || has_enough_hosts());
+    }
+
     pub(in crate::ledger) fn voters_set(&mut self, entry: &Entry<'_>, voters: VoterSettings) -> Outcome {
         let VoterSettings { count, timeout_ms } = voters;
         if count % 2 == 0 || count > 7 {

@@ -312,8 +312,9 @@ impl Ledger {
 
     pub(in crate::ledger) fn workload_deleted(&mut self, entry: &Entry<'_>, name: &str) -> Outcome {
         self.check_not_volume(name)?;
-        self.workload_mut(name)?;
+        let spec = self.workload_mut(name)?.spec.clone();
         self.check_no_user_of_volume(name)?;
+        self.note_backup_passwords(&spec);
         self.mark_deleted(entry, name);
         self.retire_copies(name);
         self.maintenance.workloads.remove(name);

@@ -1,6 +1,21 @@
 //! What a change of a workload's specification means for an instance that runs.
 
 use super::spec::{Kind, WorkloadSpec};
+use crate::ledger::{FileSource, FileSpec, PinnedImage};
+use std::collections::BTreeMap;
+
+#[derive(PartialEq)]
+struct Code<'s> {
+    command: &'s [String],
+    /// A variable may select the release.
+    variables: &'s BTreeMap<String, String>,
+    preparation: Option<&'s [String]>,
+    unit: Option<&'s str>,
+    image: Option<&'s str>,
+    images_of_project: Option<&'s BTreeMap<String, PinnedImage>>,
+    /// The files that are downloaded, or that the command names.
+    programs: Vec<&'s FileSource>,
+}
 
 /// See the methods of the same names.
 struct Change {
@@ -36,6 +51,27 @@ impl WorkloadSpec {
         self.change_to(new).changes_process
     }
 
+    /// Whether `new` may run other code.
+    #[must_use]
+    pub fn changes_code(&self, new: &Self) -> bool {
+        self.code() != new.code()
+    }
+
+    fn code(&self) -> Code<'_> {
+        let is_program = |(path, file): &(&String, &FileSpec)| {
+            self.exec.command.contains(path) || matches!(file.source, FileSource::Download { .. })
+        };
+        Code {
+            command: &self.exec.command,
+            variables: &self.exec.env,
+            preparation: self.hooks.pre_start.as_ref().map(|hook| hook.command.as_slice()),
+            unit: self.driver.unit(),
+            image: self.driver.container().map(|container| container.image.as_str()),
+            images_of_project: self.compose().map(|project| &project.images),
+            programs: self.files.iter().filter(is_program).map(|(_, file)| &file.source).collect(),
+        }
+    }
+
     fn change_to(&self, new: &Self) -> Change {
         let Self {
             kind,
@@ -65,6 +101,7 @@ impl WorkloadSpec {
             alert_checks: _,
             ignored_paths: _,
             rehearse_every_ms: _,
+            no_data: _,
         } = self;
         let capabilities = driver.capabilities();
         let changes_commands = *exec != new.exec || *hooks != new.hooks;

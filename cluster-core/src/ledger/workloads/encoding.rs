@@ -63,6 +63,8 @@ struct Encoded<'s> {
     ignored_paths: Cow<'s, [String]>,
     #[serde(default, skip_serializing_if = "is_default")]
     rehearse_every_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    no_data: bool,
 }
 
 impl Serialize for WorkloadSpec {
@@ -93,6 +95,7 @@ impl Serialize for WorkloadSpec {
             port_protocols: Cow::Borrowed(&self.port_protocols),
             ignored_paths: Cow::Borrowed(&self.ignored_paths),
             rehearse_every_ms: self.rehearse_every_ms,
+            no_data: self.no_data,
             data: self.storage.snapshots().map(Cow::Borrowed),
             database: self.storage.servers().map(Cow::Borrowed),
             volume: self.storage.volume().map(Cow::Borrowed),
@@ -140,6 +143,7 @@ impl From<Encoded<'_>> for WorkloadSpec {
             port_protocols: encoded.port_protocols.into_owned(),
             ignored_paths: encoded.ignored_paths.into_owned(),
             rehearse_every_ms: encoded.rehearse_every_ms,
+            no_data: encoded.no_data,
             storage: storage.into(),
         }
     }

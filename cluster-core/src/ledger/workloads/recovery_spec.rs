@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 /// The time between the stop signal and SIGKILL, unless the file, the unit or the image names one.
 pub const STOP_TIMEOUT_MS: u64 = 10_000;
+/// The same for a planned stop of a process, which may have to save its state. systemd gives a service as much.
+const PLANNED_STOP_MS: u64 = 90_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoverySpec {
@@ -129,7 +131,8 @@ impl RecoverySpec {
     #[must_use]
     pub fn default_for(kind: Kind) -> Self {
         Self {
-            restart_attempts: 3,
+            // A job may have done a part of its work, such as sending invoices.
+            restart_attempts: if matches!(kind, Kind::Once | Kind::Cron) { 0 } else { 3 },
             restart_window_ms: 300_000,
             backoff_min_ms: 500,
             backoff_max_ms: 30_000,
@@ -152,5 +155,10 @@ impl RecoverySpec {
     #[must_use]
     pub fn own_stop_timeout_ms(&self) -> Option<u64> {
         (self.stop_timeout_is_set || self.stop_timeout_ms != STOP_TIMEOUT_MS).then_some(self.stop_timeout_ms)
+    }
+
+    #[must_use]
+    pub fn planned_stop_of_process_ms(&self) -> u64 {
+        self.own_stop_timeout_ms().unwrap_or(PLANNED_STOP_MS)
     }
 }

@@ -9,7 +9,8 @@ use super::{
 use crate::{
     lease::{LONG_LEASE, LeaseKind},
     ledger::{
-        AddressSpec, CheckSpec, CloudSpec, DEFAULT_MOVE_TIMEOUT_MS, Driver, FileSpec, ReloadSpec, is_default,
+        AddressSpec, BackupSpec, CheckSpec, CloudSpec, DEFAULT_MOVE_TIMEOUT_MS, Driver, Feature, FileSpec,
+        ReloadSpec, is_default,
     },
     limits::DRAIN_WAIT_MAX_MS,
 };
@@ -87,6 +88,8 @@ pub struct WorkloadSpec {
     pub ignored_paths: Vec<String>,
     /// `None`: a failover is rehearsed only on request. From feature level 5 on.
     pub rehearse_every_ms: Option<u64>,
+    /// `data = "none"`: nothing that it writes needs to move with it. From feature level 6 on.
+    pub no_data: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -156,6 +159,7 @@ impl WorkloadSpec {
             port_protocols: BTreeMap::new(),
             ignored_paths: Vec::new(),
             rehearse_every_ms: None,
+            no_data: false,
         }
     }
 
@@ -221,6 +225,12 @@ impl WorkloadSpec {
         if may_freeze && !stops_when_isolated { recovery.freeze_for_ms.unwrap_or(FREEZE_FOR_MS) } else { 0 }
     }
 
+    /// Whether it is a singleton whose file doesn't say what happens to the files that it writes.
+    #[must_use]
+    pub fn has_undeclared_data(&self) -> bool {
+        self.kind == Kind::Singleton && self.storage == Storage::None && !self.no_data
+    }
+
     /// Whether exit code 0 ends an instance for good.
     #[must_use]
     pub const fn completes(&self) -> bool {
@@ -274,6 +284,16 @@ impl WorkloadSpec {
         longest.map_or(0, |ms| ms.clamp(DEFAULT_MOVE_TIMEOUT_MS, DRAIN_WAIT_MAX_MS))
     }
 
+    /// The time between the stop signal and SIGKILL in a planned stop. A unit or an image may have a time of its own.
+    #[must_use]
+    pub fn planned_stop_ms(&self) -> u64 {
+        if self.driver.capabilities().runs_host_command {
+            self.recovery.planned_stop_of_process_ms()
+        } else {
+            self.recovery.stop_timeout_ms
+        }
+    }
+
     /// How long an instance may take to end after the order, with the steps around its end.
     #[must_use]
     pub fn stops_within_ms(&self) -> u64 {
@@ -288,7 +308,7 @@ impl WorkloadSpec {
         let drain = u64::try_from(self.drain_wait(true).as_millis()).unwrap_or_default();
         drain
             + self.hands_over_within_ms()
-            + self.recovery.stop_timeout_ms
+            + self.planned_stop_ms()
             + timeout_ms(pre_stop)
             + timeout_ms(post_stop)
     }
@@ -441,39 +461,16 @@ pub struct MetricsSpec {
 pub struct DataSpec {
     pub path: String,
     pub backup: BackupSpec,
-    /// The longest span of writes that may be lost without a person's consent. `None`: twice `backup.every`.
+    /// The longest span of writes that may be lost without a person's consent. `None`: the default.
     #[serde(default, skip_serializing_if = "is_default")]
     pub may_lose_ms: Option<u64>,
 }
 
 impl DataSpec {
     #[must_use]
-    pub fn may_lose_ms(&self) -> u64 {
-        self.may_lose_ms.unwrap_or(self.backup.every_ms.saturating_mul(2))
+    pub fn may_lose_ms(&self, level: u16) -> u64 {
+        let usual =
+            if Feature::SafeDefaults.is_in(level) { 0 } else { self.backup.every_ms.saturating_mul(2) };
+        self.may_lose_ms.unwrap_or(usual)
     }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BackupSpec {
-    pub every_ms: u64,
-    /// How many snapshots are kept.
-    pub keep: u32,
-    /// A directory that all nodes can reach, or `s3://BUCKET/PREFIX`.
-    pub to: String,
-    /// The password of the repository.
-    pub password: Option<Secret>,
-    /// Runs before each snapshot, to make the data consistent.
-    pub before: Option<Hook>,
-    /// Runs after each snapshot, also after one that failed.
-    pub after: Option<Hook>,
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub keep_longer: KeepLonger,
-}
-
-/// Snapshots that stay beside the last ones: the newest of each of the last hours, days and weeks that have one.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeepLonger {
-    pub hourly: u32,
-    pub daily: u32,
-    pub weekly: u32,
 }

@@ -85,6 +85,12 @@ pub struct Workload {
     /// From feature level 5 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub rehearsals: Option<Box<Rehearsals>>,
+    /// The password that its backup repository still has. From feature level 6 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub former_password: Option<Box<crate::ledger::RepositoryPassword>>,
+    /// It was last applied below feature level 6, so its specification may have the defaults of 0.4.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_old_defaults: bool,
 }
 
 impl Workload {
@@ -124,6 +130,8 @@ impl Workload {
             address_routes: Vec::new(),
             address_waits: StartWaits::default(),
             rehearsals: None,
+            former_password: None,
+            has_old_defaults: false,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Where a workload keeps its data.
 
-use super::spec::{BackupSpec, DataSpec};
-use crate::ledger::{DatabaseSpec, VolumeSpec};
+use super::spec::DataSpec;
+use crate::ledger::{BackupSpec, DatabaseSpec, VolumeSpec};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Storage {
@@ -155,5 +155,26 @@ impl Storage {
     #[must_use]
     pub fn backup(&self) -> Option<&BackupSpec> {
         self.snapshots().map(|data| &data.backup).or_else(|| self.servers()?.backup.as_ref())
+    }
+
+    pub fn backup_mut(&mut self) -> Option<&mut BackupSpec> {
+        match self {
+            Self::Postgresql(database) => database.backup.as_mut(),
+            _ => self.snapshots_mut().map(|data| &mut data.backup),
+        }
+    }
+
+    /// For a rollback: takes what protects the existing backups from `present`. Those are the passwords, and a longer retention.
+    pub fn keep_backups_of(&mut self, present: &Self) {
+        if let Some((own, present)) = self.backup_mut().zip(present.backup()).filter(|(a, b)| a.to == b.to) {
+            own.keep_as_long_as(present);
+            own.password.clone_from(&present.password);
+            own.no_password = present.no_password;
+        }
+        let own = self.postgresql_mut().and_then(|database| database.archive.as_mut());
+        let present = present.postgresql().and_then(|database| database.archive.as_ref());
+        if let Some((own, present)) = own.zip(present).filter(|(a, b)| a.to == b.to) {
+            own.keep_ms = own.keep_ms.max(present.keep_ms);
+        }
     }
 }

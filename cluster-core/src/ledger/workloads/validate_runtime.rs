@@ -1,7 +1,8 @@
 //! Checks the parts of specifications that need feature level 2: drivers, resources, placement, schedules, updates,
 //! hooks and data.
 
-use super::spec::{BackupSpec, Hook, KeepLonger, Kind, Secret, WorkloadSpec};
+use super::spec::{Hook, Kind, Secret, WorkloadSpec};
+use crate::ledger::{BackupSpec, KeepLonger};
 use crate::{
     ledger::{
         CheckSpec, is_secret_name,
@@ -67,6 +68,9 @@ pub(in crate::ledger) fn check(spec: &WorkloadSpec) -> Checked {
     ensure(spec.port_protocols.keys().all(|port| spec.ports.contains_key(port)), || {
         rejections::PROTOCOL_WITHOUT_PORT.with(&[name])
     })?;
+    ensure(!spec.no_data || spec.storage == super::storage::Storage::None, || {
+        "no_data excludes data and postgresql".to_owned()
+    })?;
     let ignored = &spec.ignored_paths;
     ensure(
         ignored.len() <= IGNORED_PATHS_MAX && ignored.iter().all(|path| WorkloadSpec::can_ignore(path)),
@@ -108,9 +112,9 @@ pub(in crate::ledger) fn backup(of: &str, backup: &BackupSpec) -> Checked {
     ensure((10_000..=31 * DAY_MS).contains(&backup.every_ms), || {
         format!("{of}.every is out of range: 10 s to 31 days")
     })?;
-    let KeepLonger { hourly, daily, weekly } = backup.keep_longer;
-    let is_kept =
-        (1..=KEPT_MAX).contains(&backup.keep) && [hourly, daily, weekly].iter().all(|n| *n <= KEPT_MAX);
+    let KeepLonger { hourly, daily, weekly, monthly, yearly } = backup.keep_longer;
+    let is_kept = (1..=KEPT_MAX).contains(&backup.keep)
+        && [hourly, daily, weekly, monthly, yearly].iter().all(|n| *n <= KEPT_MAX);
     ensure(is_kept, || format!("{of}.keep is out of range: 1 to 10,000"))?;
     ensure(backup.password.iter().all(is_secret), || {
         format!("{of}.password: its file must be an absolute path")

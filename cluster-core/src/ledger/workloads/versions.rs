@@ -25,7 +25,10 @@ impl Ledger {
         let name = &spec.name;
         let in_maintenance = self.maintenance.covers(name);
         let place = self.place_of_database(name);
-        match self.workloads.get_mut(name) {
+        self.note_backup_passwords(spec);
+        let mut known = self.workloads.get_mut(name);
+        known.iter_mut().for_each(|known| known.has_old_defaults = false);
+        match known {
             Some(known) if known.spec == *spec && !known.deleted => {
                 // The operator has the version that runs in the file again.
                 known.rolled_back = None;
@@ -150,7 +153,10 @@ impl Ledger {
             let message = rejections::SAME_VERSION.with(&[&name, &current, &found.version]);
             return Err(reject(RejectionReason::Unchanged, message));
         }
-        let (version, spec) = (found.version, found.spec.as_deref().expect("it differs").clone());
+        let (version, mut spec) = (found.version, found.spec.as_deref().expect("it differs").clone());
+        if Feature::BackupPasswords.is_in(entry.level) {
+            spec.storage.keep_backups_of(&workload.spec.storage);
+        }
         // The leader's rollback isn't refused. The hosts find out if two workloads have one address then.
         self.check_database(&spec)?;
         self.check_volume(&spec)?;
@@ -246,6 +252,7 @@ impl Workload {
             self.note_kept_instances();
             self.gaps = self.gaps_with(spec);
         }
+        self.note_former_password(entry, spec);
         let old = core::mem::replace(&mut self.spec, spec.clone());
         if core::mem::take(&mut self.deleted) {
             self.stopped = false;

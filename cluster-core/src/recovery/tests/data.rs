@@ -22,12 +22,13 @@ pub(crate) fn with_data() -> WorkloadSpec {
         before: None,
         after: None,
         keep_longer: KeepLonger::default(),
+        no_password: true,
     };
     WorkloadSpec {
         storage: Storage::Snapshots(Box::new(DataSpec {
             path: "/srv/db".to_owned(),
             backup,
-            may_lose_ms: None,
+            may_lose_ms: Some(120_000),
         })),
         ..singleton("db")
     }

@@ -104,7 +104,7 @@ fn an_unconfirmed_stop_on_a_stuck_node_ends_its_lease() {
     play.run(60_000);
     assert!(play.ledger.placements_on(deaf).next().is_some(), "it has no order to confirm");
     play.commit(Body::NodeDraining { node: deaf });
-    play.run(ms(STOP_WITHIN) + 10_000 + 5_000);
+    play.run(ms(STOP_WITHIN) + play.ledger.workloads["base"].spec.planned_stop_ms() + 5_000);
     assert_eq!(play.ledger.nodes[&deaf].scheduling, Scheduling::Drained);
     assert!((0..7).all(|index| play.node_of("base", index).is_some_and(|node| node != deaf)));
 }

@@ -2,7 +2,11 @@
 
 use super::super::harness::{Play, singleton};
 use crate::{
-    ledger::{Body, Cause, CronSchedule, Exit, InstanceState, Kind, MoveAfter, Reply, Report, WorkloadSpec},
+    ids::NodeId,
+    ledger::{
+        Body, Cause, Concern, CronSchedule, Examination, Exit, HostObservation, InstanceState, Kind,
+        MoveAfter, Reply, Report, WorkloadSpec,
+    },
     text::Text,
 };
 
@@ -247,5 +251,22 @@ fn a_run_that_is_skipped_or_late_causes_an_alert_until_a_later_one_completes() {
         play.complete("job");
         play.run(2_000);
         assert_eq!(play.count("ended: no run of job is overdue"), 1, "{:?}", play.trace);
+    }
+}
+
+#[test]
+fn the_failed_run_of_a_timer_raises_an_alert_until_a_run_succeeds() {
+    let mut play = Play::new(&[""]);
+    play.channels(&["pager"]);
+    play.apply(vec![singleton("certbot")]);
+    play.run(10_000);
+    for has_failed in [true, false] {
+        let mut found = Examination::default();
+        let said = HostObservation { concern: Concern::FailedRun, text: "exit code 3".into() };
+        found.observations.extend(has_failed.then(|| ("certbot".to_owned(), vec![said])));
+        play.commit(Body::HostExamined { node: NodeId(1), found });
+        play.run(120_000);
+        let alerts = play.ledger.alerts.values().filter(|alert| alert.name == "JobFailed");
+        assert_eq!(Vec::from_iter(alerts.map(|alert| alert.ends_at.is_none())), [has_failed]);
     }
 }

@@ -5,7 +5,10 @@ use super::super::{
     *,
 };
 use crate::{
-    ledger::{AgentState, CronSchedule, Exit, InstanceState, Kind, Report, WorkloadSpec},
+    ledger::{
+        AgentState, Concern, CronSchedule, Examination, Exit, HostObservation, InstanceState, Kind, Report,
+        WorkloadSpec,
+    },
     text::{Text, ToText},
 };
 
@@ -282,6 +285,45 @@ fn a_change_whose_instances_soon_end_harms_one_of_them() {
         let good = commands(&play, "web").iter().filter(|command| *command == "good").count();
         assert!(good >= if rollback { 4 } else { 3 }, "{good}");
     }
+}
+
+#[test]
+fn new_code_is_rolled_back_only_if_it_has_not_changed_the_data() {
+    let mut play = Play::new(&[""]);
+    play.apply(vec![runs("good", super::data::with_data())]);
+    play.run(10_000);
+    play.apply(vec![runs("dies", super::data::with_data())]);
+    let failing = play.ledger.workloads["db"].version;
+    // The hosts of the harness run a new command only after a new placement.
+    let generation = play.ledger.workloads["db"].placed().next().unwrap().generation;
+    play.commit(Body::InstanceRestartOrdered { name: "db".to_owned(), generation });
+    for (unchanged_by, command) in [(None, "dies"), (Some(failing - 1), "dies"), (Some(failing), "good")] {
+        let mut found = Examination::default();
+        if let Some(version) = unchanged_by {
+            let said = HostObservation { concern: Concern::UnchangedData, text: version.to_string().into() };
+            found.observations.insert("db".to_owned(), vec![said]);
+        }
+        play.commit(Body::HostExamined { node: NodeId(1), found });
+        play.run(200_000);
+        assert_eq!(play.ledger.workloads["db"].spec.exec.command, [command], "{unchanged_by:?}");
+        assert!(!play.ledger.failures.is_empty());
+    }
+}
+
+#[test]
+fn a_new_setting_of_a_service_with_data_is_rolled_back() {
+    let mut play = Play::new(&[""]);
+    let good = runs("good", super::data::with_data());
+    play.apply(vec![good.clone()]);
+    play.run(10_000);
+    let mut changed = good.clone();
+    changed.exec.working_dir = Some("/nowhere".to_owned());
+    play.broken.insert("db".to_owned());
+    play.apply(vec![changed]);
+    let generation = play.ledger.workloads["db"].placed().next().unwrap().generation;
+    play.commit(Body::InstanceRestartOrdered { name: "db".to_owned(), generation });
+    play.run(200_000);
+    assert_eq!(play.ledger.workloads["db"].spec.exec, good.exec);
 }
 
 #[test]

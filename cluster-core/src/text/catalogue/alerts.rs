@@ -183,4 +183,5 @@ templates! {
     296 NO_SERVICE_THERE "no service runs there"
     297 NO_SERVICE_DOWN "no service is reported down"
     298 ACCEPTS_WRITES "{0} accepts writes"
+    299 MAJORITY_LOST "{0} reaches no majority of the voters, so singletons there are stopped and nothing fails over"
 }

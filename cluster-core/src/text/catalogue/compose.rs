@@ -15,8 +15,7 @@ templates! {
     6309 SERVICE_NOT_STARTED "service {0} can't be started: {1}"
     6310 SERVICE_REMOVED "the container of service {0} was removed"
     6311 UPDATE_TOO_SLOW "the changed services weren't up within {0}: {1}"
-    6312 UPDATE_UNDONE "{0}; the earlier services run again, but changes that the new ones made to the data, \
-        such as a migration, remain"
+    6312 UPDATE_UNDONE "{0}; the earlier services run again"
     6313 NO_PROGRAM "Docker Compose 2 or later isn't installed; install Docker's package \
         docker-compose-plugin, or docker-compose-v2 on Ubuntu, or docker-compose on Debian 13"
     6314 PROGRAM_FAILED "`docker compose {0}` failed: {1}"
@@ -72,4 +71,7 @@ templates! {
     6348 IMAGE_NOWHERE "no running host has image {0} in the recorded version, which came from {1}; start that \
         host, or build the image again and apply the project with --pull"
     6349 OTHER_ARCHITECTURE "image {0} was built for {1}, and this host has {2}"
+    6350 SHELL_VARIABLES "Docker Compose would take {0} from your shell, but Holdfast reads variables only from files, \
+        so that the project doesn't depend on who applies it. Put the value into .env or a file for --env-file, or \
+        unset the variable"
 }

@@ -7,8 +7,8 @@ templates! {
     6503 TEST_ORDERED "a test restore of {0} was ordered"
     6504 RESTORE_ORDERED "{0} is to be restored to {1} UTC"
     6505 LATEST_RESTORE_ORDERED "{0} is to be restored to the end of its archive"
-    6506 OPENS_ARCHIVE "secret {0} is the password of the archive of {1}, and another value can't open it; for a \
-        new password, apply another secret together with a new `to`. --force replaces the value anyway"
+    6506 OPENS_ARCHIVE "secret {0} is the password of the archive of {1}, which can't be changed. For a new password, \
+        apply another secret together with a new `to`"
     6507 TEST_PASSED "the newest backup of {0} was restored and checked on {1} in {2}"
     6508 TEST_FAILED "the test restore of {0} has failed on {1}: {2}"
     6509 LAST_TEST "The backup of {0} last passed a test restore at {1} UTC, which took {2}."

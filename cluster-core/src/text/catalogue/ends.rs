@@ -50,4 +50,5 @@ templates! {
         over: add a host"
     346 LINKS_STABLE "the network links of {0} haven't changed since"
     347 PROBLEM_GONE "{0} no longer reports the problem {1}"
+    348 NO_FAILED_RUN "the host of {0} no longer reports a failed run"
 }

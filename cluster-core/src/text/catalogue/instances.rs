@@ -63,4 +63,8 @@ templates! {
     2555 NO_FAILOVER_IN_MAINTENANCE "{0} is down, and doesn't fail over during maintenance: `{1}` ends that"
     2556 REFUSED_IN_MAINTENANCE "{0} is in maintenance, so it can only be stopped and started; `{1}` ends that"
     2557 HOW_MAINTENANCE_ENDS "{0}; `{1}` ends the maintenance"
+    2558 UPDATE_CHANGED_DATA "the failing update isn't rolled back, because its new program may have changed {0}. If \
+        the earlier program can use that data, run `holdfast workload rollback {1}`; otherwise fix the update"
+    2559 TIMER_FAILED_ADVICE "`holdfast workload logs {0}` has the output. To repeat the run, start the timer's \
+        service with systemctl on {1}."
 }

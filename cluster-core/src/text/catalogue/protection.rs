@@ -47,4 +47,10 @@ templates! {
     7051 STRICT_DRAIN "with `strict`, its writes stop during the drain unless another host gets a copy"
     7052 NO_RESERVE_COPY "{0} has no copy on a host in `placement.reserve`; add a copy, or exclude one of its hosts \
         with `placement.require`"
+    7053 ONLY_DATABASE "it stays on {0}, the only host with its database {1}; add the section data with copies or \
+        backup, or data = \"none\" if the database needn't move"
+    7054 HOSTS_MISSING "a failover needs three hosts, and the cluster no longer has them; add a host or a witness, or \
+        give failover up with `holdfast raft voters 1`"
+    7055 OTHER_LOGINS "a failover would change who may log in, because pg_hba.conf or pg_ident.conf on {0} differs \
+        from the primary's; make these files in {1} equal on all hosts, or move the rules to postgresql.logins"
 }

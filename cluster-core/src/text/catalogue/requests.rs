@@ -89,4 +89,6 @@ templates! {
     4179 CERTIFICATE_OF_REMOVED_NODE "node {0} was removed from the cluster, so its certificate is no longer valid; to \
         join again, it needs a new token (`holdfast token create --role node`)"
     4180 PROCESSES_UNKNOWN "{0} can't report its outdated processes: {1}"
+    4181 ONLY_NODE "{0} is the cluster's only node, so its removal would end the cluster with its workloads and \
+        secrets. Add another host first. To stop using Holdfast, delete the workloads and remove the package"
 }

@@ -27,8 +27,8 @@ templates! {
         `holdfast access enforce` first"
     4519 KEY_NOT_COPIED "the secret wasn't set, because too few hosts have stored its key; see `holdfast \
         status`, and try again"
-    4520 OPENS_BACKUPS "secret {0} is the password of the snapshots of {1}, and another value can't open \
-        them; add the new password to the repository with `restic key add`, then use --force"
+    4520 OPENS_BACKUPS "secret {0} is the password of the snapshots of {1}. With --force, their repositories get the \
+        new password, too; keep a copy of it outside the cluster"
     4521 NO_KEYS "the cluster has no secrets, and so no key"
     4522 INVALID_KEYS "the keys can't be imported: {0}"
     4523 NOT_TEXT "{1} has secret {0} in a variable, so its value must be UTF-8 text without a zero byte"
@@ -41,4 +41,13 @@ templates! {
     4528 OLDEST_VALUE_DROPPED "the oldest value of secret {0} was dropped, because at most {1} earlier \
         values are kept"
     4529 UPDATE_NEEDED_LAST_GOOD "an update failed with the new value, and succeeded with the last good value"
+    4530 PASSWORD_NEEDED "the backups of {0} need a password. Choose one with `holdfast secret set backup-password`, \
+        and keep a copy outside the cluster: if you lose it, you lose the backups"
+    4531 FORMER_VALUE_KEPT "the former value of secret {0} is kept as secret {1}, because it opens backups"
+    4532 NO_REPOSITORY "{0} has no snapshots, and so no password to change. An archive keeps its password: for another \
+        one, apply it together with a new `to`"
+    4533 PASSWORD_OVERTAKEN "the backup settings of {0} have changed meanwhile; run the command again"
+    4534 PASSWORD_CHANGED "the password of the backups of {0} was changed"
+    4535 OPENED_BACKUPS "secret {0} has been the password of backups that may still exist, and they are lost without \
+        it. Keep a copy of its value, and then add --force"
 }

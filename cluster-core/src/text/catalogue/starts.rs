@@ -176,4 +176,6 @@ templates! {
         finish the upgrade first"
     3552 TIMER_NEEDS_SINGLETON "workload {0}: a timer runs on one host, so its workload must be a singleton"
     3553 TIMER_STARTS_OTHER "{0} doesn't start {1}; give the timer and its service the same name"
+    3554 UNIT_FOR_LOGINS "{0} can't be a workload: Holdfast would stop it on the other hosts, and you could no longer \
+        log in there. Run the service as a unit of its own, such as a second SSH server on another port"
 }

@@ -218,4 +218,18 @@ templates! {
         holdfast` there, one host at a time. Workloads keep running."
     2172 WORKLOADS_OUTDATED "Instances of {0} still run replaced programs or libraries ({1}): run `holdfast workload \
         restart --outdated`."
+    2173 PUBLIC_PASSWORD "Anyone who can read the backups of {0} can decrypt them. Choose a password with `holdfast \
+        secret set backup-password`, keep a copy outside the cluster, and run `{1}`."
+    2174 FORMER_PASSWORD "The backups of {0} still have their former password. Run `{1}`."
+    2175 ARCHIVE_NOT_ENCRYPTED "The archive of {0} isn't encrypted. Choose a password with `holdfast secret set \
+        backup-password`, keep a copy outside the cluster, and apply the workload with a new `archive.to`. Or accept \
+        this with `archive.password = \"none\"`."
+    2176 SHORT_RETENTION "The backups of {0} have the short retention of release 0.4. To also keep daily, weekly and \
+        monthly snapshots, apply the file again."
+    2177 SHORT_LEDGER_RETENTION "Only the newest backups of the ledger are kept. To also keep daily, weekly and \
+        monthly ones, run `holdfast raft snapshot schedule` again."
+    2178 JOB_REPEATS "A failed run of {0} is repeated, which was the default of release 0.4. Apply the file again to \
+        end or confirm that."
+    2179 MAJORITY_LOST_ADVICE "Run `holdfast status` on each host that you can reach. If none has a leader, start the \
+        missing voters. If one has a leader, only {0} is cut off."
 }

@@ -139,4 +139,11 @@ templates! {
     4385 CATCHES_UP_UNUSABLE "the copy of {0} on {1} is catching up ({2}%), and can't be used until it has finished"
     4386 ROLLING_BACK "the copy of {0} on {1} is being rolled back to its last consistent state"
     4387 RESERVE_BEHIND "the reserve copy of {0} on {1} has been behind for more than {2}"
+    4388 UNDECLARED_FILE "a failover would lose {0}, which the service writes; add the section data with copies or \
+        backup, or data = \"none\" if its files needn't move"
+    4389 REDIS_WITHOUT_LOG "a failover would lose the last minutes of Redis, which has no append-only file in {0}; run \
+        `redis-cli config set appendonly yes`, and set that in its configuration on all hosts. If it is only a cache, \
+        add the directory to data.ignore"
+    4390 LINK_OUT_OF_DATA "{0} is a symbolic link to {1}, which isn't replicated or backed up; replace the link with \
+        the data, or add the target to data.also or data.ignore"
 }

@@ -59,6 +59,16 @@
       no_log: true
       when: not ansible_check_mode
 
+    - name: Store the password of the backups
+      ansible.builtin.command:
+        cmd: holdfast --json secret set backup-password --if-missing
+        stdin: "{{ backup_password }}"
+        stdin_add_newline: false
+      register: backup_secret
+      changed_when: backup_secret.rc == 0 and (backup_secret.stdout | from_json).action != 'unchanged'
+      no_log: true
+      when: not ansible_check_mode
+
     - name: Apply the alerting file
       ansible.builtin.command:
         cmd: holdfast --json alert apply alerts.toml {{ dry_run }}

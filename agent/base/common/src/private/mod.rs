@@ -14,13 +14,12 @@ use std::{
 };
 
 /// What belongs to one node in its data directory. Its identity comes last: without the others it doesn't start.
-pub const OF_THE_NODE: [&str; 17] = [
+pub const OF_THE_NODE: [&str; 16] = [
     "raft",
     "raft.new",
     "guards",
     "certificate",
     "secrets",
-    "local_access",
     disaster_recovery_files::DIR,
     "ledger-backup",
     "drained_for_stop",

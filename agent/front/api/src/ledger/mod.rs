@@ -1,6 +1,7 @@
 //! `LedgerService`: the ledger as a file, and its regular backups. restore.rs restores such a file.
 
 mod restore;
+mod schedule;
 mod store;
 
 use crate::{
@@ -20,14 +21,16 @@ use cluster_core::{
 };
 use futures::stream::{BoxStream, Stream, StreamExt as _, unfold};
 use holdfast_access::credential::Credential;
-use holdfast_backup::Settings;
 use holdfast_common::clock;
 use holdfast_config::convert::FromWire as _;
 use holdfast_proto::v1::{
     self, ledger_service_client::LedgerServiceClient, ledger_service_server::LedgerService,
 };
 use holdfast_transport::unread::Buffered;
-use holdfast_workload::{backups, data, drivers::backup_variables};
+use holdfast_workload::{
+    backups,
+    data::{self, Here},
+};
 use std::sync::Arc;
 use store::Store;
 use tokio::time;
@@ -103,6 +106,10 @@ impl LedgerService for LedgerApi {
         }
         // Any agent handles this request, and its ledger may lack the last change.
         let respond = self.0.catch_up(&call).await;
+        let backup = self
+            .0
+            .backend
+            .read(|ledger| backup.map(|asked| schedule::complete(ledger, asked)).transpose())?;
         let action = self.0.action(&call, |ledger| {
             replacing(ledger.backup.as_ref().map(|known| &known.spec), backup.as_ref())
         });
@@ -164,7 +171,10 @@ async fn save(backend: &Arc<Backend>) -> Result<(Pieces, Buffered), Status> {
     let backend = Arc::clone(backend);
     let encode = move || {
         backend.read(|ledger| {
-            ledger.cluster.as_ref().map(|_| holdfast_ledger_file::encode(ledger, clock::wall()))
+            ledger
+                .cluster
+                .as_ref()
+                .map(|_| holdfast_ledger_file::encode(&ledger.without_own_passwords(), clock::wall()))
         })
     };
     // It may take a while, and the agent's runtime has one thread.
@@ -193,23 +203,17 @@ fn pieces(file: Vec<u8>) -> impl Stream<Item = Vec<u8>> + Send {
 }
 
 async fn list(api: &Api, call: &Call) -> Result<v1::ListLedgerBackupsResponse, Status> {
-    let found = api.backend.read(|ledger| {
-        let cluster = ledger.cluster.as_ref()?;
-        Some((ledger.backup.clone()?, cluster.id, cluster.name.clone()))
-    });
-    let Some((set, cluster, name)) = found else { return Ok(v1::ListLedgerBackupsResponse::default()) };
-    let BackupSpec { to, every_ms, keep, password, .. } = &set.spec;
-    let (path, node) = ("/ledger".to_owned(), api.backend.identity.name.clone());
-    let settings = Settings {
-        former_clusters: api.backend.read(data::former_clusters),
-        ..Settings::of_ledger(&name, cluster, &set.spec, path, node)
-    };
+    let here = Here::from(&api.backend.identity);
+    let found = api
+        .backend
+        .read(|ledger| ledger.backup.clone().zip(data::of_ledger(ledger, "/ledger".to_owned(), here)));
+    let Some((set, settings)) = found else { return Ok(v1::ListLedgerBackupsResponse::default()) };
+    let BackupSpec { to, every_ms, keep, .. } = &set.spec;
     let unreadable = |why: &str| {
         let text = format!("{} can't read the ledger's backups: {why}", api.backend.identity.name);
         errors::status(Code::Unavailable, "BACKUPS_UNREADABLE", text)
     };
-    let variables = backup_variables(password.as_ref());
-    let read = time::timeout(call.remaining(), backups::list(&api.backend.exe, &settings, &variables)).await;
+    let read = time::timeout(call.remaining(), backups::list(&api.backend.exe, &settings)).await;
     let all = read
         .map_err(|_| unreadable("the store takes too long to answer"))?
         .map_err(|why| unreadable(&why))?;

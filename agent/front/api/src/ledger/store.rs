@@ -1,15 +1,15 @@
 //! Reads the backups of a ledger from any store, with the credentials in this agent's environment.
 
-use crate::{backend::Backend, errors};
+use crate::{backend::Backend, errors, workload::repositories::usual_password};
 use cluster_core::{
     ids::ClusterId,
-    ledger::{BackupSpec, Snapshot},
+    ledger::{BACKUP_PASSWORD, BackupSpec, RepositoryPassword, Snapshot},
 };
 use holdfast_backup::{LEDGER_FILE, Settings};
 use holdfast_common::files;
 use holdfast_config::convert::FromWire as _;
 use holdfast_proto::v1;
-use holdfast_workload::{backups, drivers::backup_variables};
+use holdfast_workload::backups;
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -46,8 +46,7 @@ impl Store {
     /// The newest first, and at least one.
     pub async fn list(&self) -> Result<Vec<Snapshot>, Status> {
         let settings = self.settings(Path::new("/ledger"));
-        let variables = backup_variables(self.spec.password.as_ref());
-        let found = timeout(LIST_WITHIN, backups::list(&self.backend.exe, &settings, &variables)).await;
+        let found = timeout(LIST_WITHIN, backups::list(&self.backend.exe, &settings)).await;
         let found = found.map_err(|_| self.unreadable(SLOW))?.map_err(|why| self.unreadable(&why))?;
         if found.is_empty() {
             let text = format!(
@@ -67,8 +66,7 @@ impl Store {
         files::create_dir(&parent.0).map_err(|error| self.unreadable(&error.to_string()))?;
         let directory = parent.0.join(LEDGER_FILE);
         let settings = self.settings(&directory);
-        let variables = backup_variables(self.spec.password.as_ref());
-        let restored = backups::restore(&self.backend.exe, &settings, &variables, id);
+        let restored = backups::restore(&self.backend.exe, &settings, id);
         let restored = timeout(READ_WITHIN, restored).await;
         restored.map_err(|_| self.unreadable(SLOW))?.map_err(|why| self.unreadable(&why))?;
         let read = tokio::fs::read(directory.join(LEDGER_FILE)).await;
@@ -78,8 +76,16 @@ impl Store {
     fn settings(&self, path: &Path) -> Settings {
         let path = path.to_string_lossy().into_owned();
         let node = self.backend.identity.name.clone();
+        // Without a password in the request, the repository has the secret `backup-password` or the public password.
+        let has_usual = self.backend.read(|ledger| ledger.secrets.values.contains_key(BACKUP_PASSWORD));
+        let repository = if self.spec.password.is_none() && has_usual {
+            let usual = BackupSpec { password: Some(usual_password()), ..self.spec.clone() };
+            Settings::of_repository(&usual, Some(&RepositoryPassword::of(&self.spec)))
+        } else {
+            Settings::of_repository(&self.spec, None)
+        };
         // The id of a lost cluster isn't known.
-        Settings::of_ledger(&self.cluster, ClusterId::default(), &self.spec, path, node)
+        Settings::of_ledger(&self.cluster, ClusterId::default(), repository, path, node)
     }
 
     fn unreadable(&self, why: &str) -> Status {

@@ -31,7 +31,8 @@ struct Scene {
 impl Scene {
     /// The workload `w` is applied, and not placed yet.
     async fn of(kind: Kind) -> Self {
-        let spec = WorkloadSpec::new("w", kind, &["/bin/true"]);
+        let mut spec = WorkloadSpec::new("w", kind, &["/bin/true"]);
+        spec.recovery.restart_attempts = 3;
         let mut stage = TestCluster::founded();
         stage.play(Body::WorkloadsApplied { specs: vec![spec], if_version: None });
         let (shared, dir) = (SharedLedger::of(&stage), tempfile::tempdir().unwrap());

@@ -58,6 +58,7 @@ async fn the_schedule_of_backups_is_compared() {
             every_ms: 3_600_000,
             keep,
             to: "/srv".into(),
+            no_password: true,
             ..Default::default()
         });
         let request = v1::SetLedgerBackupRequest { backup, ..Default::default() };

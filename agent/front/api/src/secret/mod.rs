@@ -13,7 +13,10 @@ use crate::{
 };
 use cluster_core::{
     database::Database,
-    ledger::{Body, Bytes, Ledger, SecretChange, StoredSecret, Workload, is_secret_name},
+    ledger::{
+        BackupOf, BackupRepository, Body, Bytes, Ledger, Secret, SecretChange, StoredSecret, Workload,
+        is_secret_name,
+    },
     limits::{PROJECT_SECRET_BYTES, PROJECT_SECRET_PREFIX, SECRET_BYTES},
     recovery::obstacles::why_unreadable,
     text::{
@@ -79,10 +82,16 @@ impl SecretService for SecretApi {
         &self,
         request: Request<v1::DeleteSecretRequest>,
     ) -> Result<Response<v1::DeleteSecretResponse>, Status> {
-        let handle = async |call: Call, v1::DeleteSecretRequest { name }| {
-            self.0
-                .write(&call, || Ok(Body::SecretChanged(SecretChange::Deleted { name: name.clone() })))
-                .await?;
+        let handle = async |call: Call, v1::DeleteSecretRequest { name, force }| {
+            // The ledger names the present users.
+            let is_unused = |ledger: &Ledger| ledger.repositories().all(|found| !found.uses_secret(&name));
+            let needed =
+                |ledger: &Ledger| why_still_needed(ledger, &name).filter(|_| !force && is_unused(ledger));
+            let body = || match self.0.backend.read(needed) {
+                Some(why) => Err(errors::status(Code::FailedPrecondition, "SECRET_OPENS_BACKUPS", why)),
+                None => Ok(Body::SecretChanged(SecretChange::Deleted { name: name.clone() })),
+            };
+            self.0.write(&call, body).await?;
             Ok(v1::DeleteSecretResponse {})
         };
         let forward = |channel, request| async move { at(channel).delete_secret(request).await };
@@ -145,6 +154,7 @@ impl SecretApi {
             action: shown_action,
             key_needs_export: ledger.secrets.key_of(name).is_some_and(|key| !key.is_exported),
             insecure: backend.peers.tls().is_none(),
+            repositories_to_change: repositories_to_change(ledger, name),
         }))
     }
 
@@ -171,15 +181,22 @@ impl SecretApi {
         if message.if_missing || present.as_deref() == Some(&message.value) {
             return Ok(PlanAction::Unchanged);
         }
-        // The old value is gone afterwards. One that nobody can read is lost already.
+        // A value that nobody can read is lost already.
         let locked_out = self.0.backend.read(|ledger| {
-            let mut specs = ledger.workloads.values().map(|workload| &workload.spec);
-            let of_snapshots = specs.find(|spec| spec.backup_secret() == Some(name));
-            let of_archive = Database::all(ledger).find(|database| database.archive_is_opened_by(name));
-            let why = of_snapshots.map(|spec| secrets::OPENS_BACKUPS.with(&[&name, &spec.name]));
-            why.or_else(|| Some(databases::OPENS_ARCHIVE.with(&[&name, &of_archive?.name()])))
+            if let Some(database) = Database::all(ledger).find(|database| database.archive_is_opened_by(name))
+            {
+                return Some(databases::OPENS_ARCHIVE.with(&[&name, &database.name()]));
+            }
+            let users: Vec<String> = ledger
+                .repositories()
+                .filter(|found| found.uses_secret(name))
+                .map(|found| found.of.name().to_owned())
+                .collect();
+            let in_use =
+                (!users.is_empty()).then(|| secrets::OPENS_BACKUPS.with(&[&name, &Text::names(&users)]));
+            in_use.or_else(|| why_still_needed(ledger, name)).filter(|_| !message.force)
         });
-        match locked_out.filter(|_| present.is_some() && !message.force) {
+        match locked_out.filter(|_| present.is_some()) {
             Some(why) => Err(errors::status(Code::FailedPrecondition, "SECRET_OPENS_BACKUPS", why)),
             None => Ok(PlanAction::Update),
         }
@@ -219,6 +236,21 @@ impl SecretApi {
         }
         Ok(())
     }
+}
+
+fn why_still_needed(ledger: &Ledger, name: &str) -> Option<Text> {
+    ledger.secrets.backup_passwords.contains(name).then(|| secrets::OPENED_BACKUPS.with(&[&name]))
+}
+
+fn repositories_to_change(ledger: &Ledger, name: &str) -> Vec<v1::RepositoryName> {
+    let is_to_get_it = |found: &BackupRepository<'_>| {
+        found.has_former_password() && found.spec.password.as_ref().and_then(Secret::name) == Some(name)
+    };
+    let named = |found: BackupRepository<'_>| match found.of {
+        BackupOf::Ledger => v1::RepositoryName { workload: None },
+        BackupOf::Workload(name) => v1::RepositoryName { workload: Some(name) },
+    };
+    ledger.repositories().filter(is_to_get_it).map(named).collect()
 }
 
 fn unreadable(why: Text) -> Status {

@@ -1,6 +1,7 @@
 //! The results of health checks, as answers show them.
 
 use super::timestamp;
+use cluster_core::text::redaction::check_without_credentials;
 use cluster_core::{
     ledger::{AgentState, InstanceState, Ledger, Placement, READY_CHECK, Workload},
     text::{
@@ -78,5 +79,5 @@ pub fn why_not_ready(placement: &Placement) -> Option<Text> {
 pub fn why_unhealthy(placement: &Placement) -> Option<Text> {
     let failing = placement.checks.iter().find(|(_, result)| !result.passing && !result.starting);
     let (check, result) = failing.filter(|_| placement.state == InstanceState::Running)?;
-    Some(records::CHECK_FAILED.with(&[&check, &result.output]))
+    Some(records::CHECK_FAILED.with(&[&check_without_credentials(check), &result.output]))
 }

@@ -2,13 +2,12 @@
 
 use super::{ApiView, timestamp};
 use cluster_core::{
-    ledger::{DataLink, LeftData, Slot, Snapshot, Workload},
+    ledger::{LeftData, Slot, Snapshot, Workload},
     recovery::waits_for_data::why_it_waits,
     text::{Text, catalogue::status},
 };
 use holdfast_language::facts;
 use holdfast_proto::v1;
-use std::collections::BTreeSet;
 
 impl ApiView<'_> {
     /// Adds to an instance what is known about its data.
@@ -60,19 +59,6 @@ impl ApiView<'_> {
             left,
             ..shown
         }
-    }
-
-    /// Warns of data behind symbolic links. A link may be intended, so these warnings don't change the health.
-    pub(super) fn link_warnings(&self) -> BTreeSet<Text> {
-        let mut warnings = BTreeSet::new();
-        let workloads = self.ledger.workloads.marked(cluster_core::ledger::Mark::Data);
-        for (name, workload) in workloads.filter(|(_, workload)| workload.spec.storage.has_snapshots()) {
-            let backups = workload.slots.values().filter_map(|slot| slot.backup.as_ref());
-            for DataLink { path, target } in backups.flat_map(|backup| &backup.links) {
-                warnings.insert(status::DATA_LINK.with(&[&name, &path, &target]));
-            }
-        }
-        warnings
     }
 
     /// Reports what an instance lost by going on with an older snapshot, until a person discards that data.

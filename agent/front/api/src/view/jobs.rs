@@ -37,6 +37,9 @@ impl ApiView<'_> {
 
     /// Reports the jobs whose last run has failed.
     pub(super) fn check_jobs(&self, verdict: &mut Verdict) {
+        for (name, _, why) in self.ledger.failed_timers() {
+            verdict.add(v1::Health::Degraded, status::JOB_FAILED.with(&[&name, why]));
+        }
         for (name, workload) in self.ledger.workloads.marked(Mark::Unsettled) {
             let has_failed = |slot: &&Slot| slot.run.has_failed && slot.failure.is_some();
             if let Some(slot) = workload.slots.get(&0).filter(has_failed) {

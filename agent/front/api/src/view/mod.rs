@@ -25,6 +25,7 @@ mod services;
 mod status;
 mod status_of_alerting;
 mod status_of_nodes;
+mod status_of_settings;
 mod status_of_voters;
 mod status_of_workloads;
 #[cfg(test)]

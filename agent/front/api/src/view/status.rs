@@ -98,6 +98,7 @@ impl ApiView<'_> {
             cluster: cluster.map_or(&self.me.cluster_name, |c| &c.name).clone(),
             cluster_id: cluster_id.map(|id| id.to_string()),
             health: verdict.health.into(),
+            problem_count: count(verdict.reasons.len().min(verdict.critical + verdict.degraded)),
             reasons: facts::sentences(&verdict.reasons),
             reasons_facts: facts::of_each(&verdict.reasons),
             leader: self.live.leader.map(|id| self.name(id)),
@@ -153,6 +154,7 @@ impl ApiView<'_> {
         self.check_backups(workloads, &mut verdict);
         self.check_left_data(&mut verdict);
         self.check_ledger(&mut verdict);
+        self.check_settings(&mut verdict);
         self.check_nodes(nodes, &mut verdict);
         self.check_away(&mut verdict);
         self.check_unconfirmed(&mut verdict);
@@ -182,7 +184,6 @@ impl ApiView<'_> {
         self.check_protection(protections, &mut verdict);
         self.check_equipment(protections, &mut verdict);
         verdict.reasons.extend(self.address_notes());
-        verdict.reasons.extend(self.link_warnings());
         verdict.finish()
     }
 

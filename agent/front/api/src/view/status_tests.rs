@@ -305,6 +305,7 @@ fn half_restored_ledger_and_its_failing_backup_are_reported() {
         before: None,
         after: None,
         keep_longer: KeepLonger::default(),
+        no_password: true,
     };
     stage.play(Body::LedgerBackupSet { backup: Some(spec) });
     stage.play(Body::LedgerBackupFailed { reason: "the disk is full".into() });

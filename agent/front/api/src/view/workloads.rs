@@ -6,6 +6,7 @@ use super::{
     checks, timestamp,
     versions::{self, next_run},
 };
+use cluster_core::text::redaction::{HIDDEN, url_without_credentials};
 use cluster_core::{
     ids::NodeId,
     ledger::{
@@ -27,8 +28,6 @@ use holdfast_config::{convert::ToWire as _, workload::message::to_wire};
 use holdfast_language::facts;
 use holdfast_proto::v1::{self, file_spec::Source};
 
-/// Replaces values that may be secret.
-const HIDDEN: &str = "***";
 /// Maximum number of nodes that are named if none can run an instance.
 const NODES_NAMED: usize = 5;
 /// An instance that was restarted this often since it failed isn't expected to work after the next restart.
@@ -444,17 +443,10 @@ fn what_it_awaits(ledger: &ledger::Ledger, workload: &Workload, need: &Need) -> 
 fn hide_content(file: &mut v1::FileSpec) {
     match &mut file.source {
         Some(Source::Content(content)) => *content = Vec::new(),
-        Some(Source::Url(url)) => *url = without_credentials(url),
+        Some(Source::Url(url)) => *url = url_without_credentials(url),
         Some(Source::Secret(_)) | None => return,
     }
     file.hidden = true;
-}
-
-fn without_credentials(url: &str) -> String {
-    let (scheme, rest) =
-        url.split(['?', '#']).next().unwrap_or_default().split_once("://").unwrap_or_default();
-    let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
-    format!("{scheme}://{}/{path}", authority.rsplit('@').next().unwrap_or_default())
 }
 
 /// A specification as it was applied, except that the values of its environment and the contents of its files are hidden.

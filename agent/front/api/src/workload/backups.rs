@@ -5,22 +5,21 @@ use crate::{
     logs::{last_on, placed_on},
     request::{
         call::{Call, MAX_HOPS},
-        leader::{Api, client},
+        leader::Api,
     },
     view::backup,
 };
 use cluster_core::{
     database::Database,
-    ids::Generation,
+    ids::{Generation, NodeId},
     ledger::{Ledger, LeftData},
     text::Text,
 };
 use holdfast_backup::{Settings, Snapshot};
-use holdfast_proto::v1::{self, workload_service_client::WorkloadServiceClient};
+use holdfast_proto::v1;
 use holdfast_workload::{
     backups,
     data::{self, Here},
-    drivers,
 };
 use std::path::Path;
 use tokio::time;
@@ -35,31 +34,12 @@ pub async fn list(
     if api.backend.read(|ledger| super::archives::has_only_archive(ledger, &name)) {
         return Ok(v1::ListBackupsResponse::default());
     }
-    let me = api.backend.identity.node;
-    let node = match api
-        .backend
-        .read(|ledger| Database::named(ledger, &name).map(|database| database.restoring_server()))
-    {
-        Some(server) => server,
-        None => placed_on(api, &name, index)?,
-    };
-    let node = node.or_else(|| api.backend.read(|ledger| last_on(ledger, &name, index))).unwrap_or(me);
-    let address = api.live().address_of(node, &api.backend.ledger);
-    if let Some(address) = address.filter(|_| node != me && call.hops < MAX_HOPS) {
-        let mut client = client!(WorkloadServiceClient<Channel>, api.channel(&address)?);
+    if let Some(channel) = channel_to(api, &call, writer(api, &name, index)?)? {
         let request = call.forward_request(v1::ListBackupsRequest { name, index });
-        return client.list_backups(request).await.map(tonic::Response::into_inner);
+        return super::at(channel).list_backups(request).await.map(tonic::Response::into_inner);
     }
-    let found = api.backend.read(|ledger| {
-        let workload = ledger.workloads.get(&name)?;
-        let here = Here::from(&api.backend.identity);
-        let of_database =
-            Database::of(ledger, workload).and_then(|database| data::of_database(&database, here));
-        let settings = of_database
-            .or_else(|| data::settings(ledger, workload, &workload.spec, index, Generation(0), here))?;
-        Some((settings, drivers::store_variables(&workload.spec)))
-    });
-    let (settings, variables) = found.ok_or_else(|| {
+    let found = api.backend.read(|ledger| settings(ledger, &name, index, Here::from(&api.backend.identity)));
+    let settings = found.ok_or_else(|| {
         let text = match api.backend.read(|ledger| Database::named(ledger, &name).is_some()) {
             true => format!("{name} has no snapshots: its file has no section postgresql.backup, and no postgresql.archive"),
             false => format!("workload {name} has no data: its file has no section data"),
@@ -70,7 +50,7 @@ pub async fn list(
         let text = format!("{} can't read the snapshots of {name}: {why}", api.backend.identity.name);
         errors::status(Code::Unavailable, "BACKUPS_UNREADABLE", text)
     };
-    let read = time::timeout(call.remaining(), read_store(&api.backend.exe, settings, &variables)).await;
+    let read = time::timeout(call.remaining(), read_store(&api.backend.exe, settings)).await;
     let all = read
         .map_err(|_| unreadable("the store takes too long to answer"))?
         .map_err(|why| unreadable(&why))?;
@@ -81,15 +61,37 @@ pub async fn list(
     Ok(v1::ListBackupsResponse { backups: all.into_iter().map(shown).collect() })
 }
 
+/// The node that writes the snapshots of this instance, or has written the last ones.
+pub fn writer(api: &Api, name: &str, index: u32) -> Result<Option<NodeId>, Status> {
+    let of_database =
+        api.backend.read(|ledger| Database::named(ledger, name).map(|database| database.restoring_server()));
+    let node = of_database.map_or_else(|| placed_on(api, name, index), Ok)?;
+    Ok(node.or_else(|| api.backend.read(|ledger| last_on(ledger, name, index))))
+}
+
+/// `None`: this agent handles the request itself.
+pub fn channel_to(api: &Api, call: &Call, node: Option<NodeId>) -> Result<Option<Channel>, Status> {
+    let other = node.filter(|node| *node != api.backend.identity.node && call.hops < MAX_HOPS);
+    let address = other.and_then(|node| api.live().address_of(node, &api.backend.ledger));
+    address.map(|address| api.channel(&address)).transpose()
+}
+
+/// `None` if the workload has no snapshots.
+pub fn settings(ledger: &Ledger, name: &str, index: u32, here: Here<'_>) -> Option<Settings> {
+    let workload = ledger.workloads.get(name)?;
+    let of_database = Database::of(ledger, workload).and_then(|database| data::of_database(&database, here));
+    of_database.or_else(|| data::settings(ledger, workload, &workload.spec, index, Generation(0), here))
+}
+
 /// The snapshots in the workload's store. If it has none, those in the store that has the newest one.
-async fn read_store(exe: &Path, settings: Settings, variables: &[String]) -> Result<Vec<Snapshot>, Text> {
-    let all = backups::list_in_detail(exe, &settings, variables).await?;
+async fn read_store(exe: &Path, settings: Settings) -> Result<Vec<Snapshot>, Text> {
+    let all = backups::list_in_detail(exe, &settings).await?;
     let newest = settings.known.as_ref().and_then(|known| known.newest.clone());
     match newest.filter(|newest| all.is_empty() && !newest.store.is_empty()) {
         None => Ok(all),
         Some(newest) if newest.store == settings.repository => Err(backups::lacks(&settings, &newest).into()),
         Some(newest) => {
-            backups::list_in_detail(exe, &Settings { repository: newest.store, ..settings }, variables).await
+            backups::list_in_detail(exe, &Settings { repository: newest.store, ..settings }).await
         }
     }
 }

@@ -149,6 +149,16 @@ pub fn check_move(
 
 /// The workloads whose confirmed writes would be lost with this node. Fails if there are any, unless that is accepted.
 pub fn check_removal(ledger: &Ledger, node: NodeId, accepts_loss: bool) -> Result<Vec<String>, Status> {
+    if ledger
+        .nodes
+        .iter()
+        .all(|(id, other)| *id == node || other.state == cluster_core::ledger::NodeState::Left)
+    {
+        return Err(refusal(
+            "ONLY_NODE",
+            cluster_core::text::catalogue::requests::ONLY_NODE.with(&[&ledger.node_name(node)]),
+        ));
+    }
     let replicated = Database::all(ledger)
         .filter(|copies| !copies.workload.deleted && copies.has_every_commit_only_on(node));
     let names = replicated.map(|copies| copies.volume().map_or(copies.name(), |volume| volume.service_name));

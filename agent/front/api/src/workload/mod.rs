@@ -8,12 +8,14 @@ pub(crate) mod exec;
 pub(crate) mod lineage;
 mod maintenance;
 pub mod moves;
+mod password_change;
 pub(super) mod plan;
 mod plan_abilities;
 mod plan_files;
 mod plan_hosts;
 mod plan_links;
 mod projects;
+pub(crate) mod repositories;
 mod rollback;
 mod specs;
 mod stop_estimates;
@@ -35,7 +37,6 @@ use cluster_core::{
     ledger::{Body, Ledger, LossScope, RehearsalChange, Reply, Workload},
 };
 use futures::{future, stream::BoxStream};
-use holdfast_config::workload::message::from_wire;
 use holdfast_proto::v1::{
     self, workload_service_client::WorkloadServiceClient, workload_service_server::WorkloadService,
 };
@@ -51,10 +52,10 @@ fn at(channel: Channel) -> WorkloadServiceClient<Channel> {
 impl WorkloadService for WorkloadApi {
     async fn apply_workloads(
         &self,
-        request: Request<v1::ApplyWorkloadsRequest>,
+        mut request: Request<v1::ApplyWorkloadsRequest>,
     ) -> Result<Response<v1::ApplyWorkloadsResponse>, Status> {
-        // The leader reports what is invalid.
-        let specs = request.get_ref().specs.iter().filter_map(|spec| from_wire(spec).ok()).collect();
+        // Here, because the leader may be of the previous release. The leader reports what is invalid.
+        let specs = self.0.backend.read(|ledger| specs::complete(ledger, &mut request.get_mut().specs));
         self.0.check_upgraded(&Body::WorkloadsApplied { specs, if_version: None })?;
         let handle = async |call: Call, message: v1::ApplyWorkloadsRequest| self.apply(&call, message).await;
         let forward = |channel, request| async move { at(channel).apply_workloads(request).await };
@@ -436,6 +437,15 @@ impl WorkloadService for WorkloadApi {
         self.0.change(request, forward, handle).await
     }
 
+    async fn change_backup_password(
+        &self,
+        request: Request<v1::ChangeBackupPasswordRequest>,
+    ) -> Result<Response<v1::ChangeBackupPasswordResponse>, Status> {
+        Call::check_origin(&request, &self.0.backend)?;
+        let call = Call::of(&request, &self.0.backend);
+        password_change::run(&self.0, call, request.into_inner()).await.map(Response::new)
+    }
+
     async fn list_backups(
         &self,
         request: Request<v1::ListBackupsRequest>,
@@ -523,6 +533,7 @@ impl WorkloadApi {
             self.0.backend.read(|ledger| {
                 ledger.check_specs_bytes(&specs).map_err(|error| errors::rejection(&error))?;
                 data_paths::check(ledger, &specs)?;
+                repositories::check(ledger, &specs)?;
                 lineage::check_apply(
                     ledger,
                     &specs,

@@ -4,7 +4,7 @@
 use super::plan_hosts::{ask, nodes_for, without_values};
 use crate::request::{call::Call, leader::Api};
 use cluster_core::{ids::NodeId, ledger::WorkloadSpec};
-use holdfast_probes::{data_links, unreplicated::mounted_databases};
+use holdfast_probes::{data::links, unreplicated::mounted_databases};
 use holdfast_proto::v1;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::timeout;
@@ -61,8 +61,8 @@ fn warning_about_snapshots(spec: &WorkloadSpec) -> Option<String> {
 
 fn keys_of_warnings(spec: &WorkloadSpec) -> Vec<&'static str> {
     let mut keys = Vec::new();
-    if spec.storage.has_snapshots() {
-        keys.push(data_links::KEY);
+    if spec.data_directory().is_some() && spec.storage.postgresql().is_none() {
+        keys.push(links::KEY);
     }
     if spec.data_directory().is_some() && !spec.driver.bind_mounts().is_empty() {
         keys.push(mounted_databases::KEY);
@@ -78,12 +78,8 @@ fn key_of(problem: &v1::StartProblem) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Agents as _, Viewed as _};
-    use cluster_core::{
-        ids::InstanceId,
-        ledger::{Body, DataLink, Report},
-    };
-    use holdfast_config::workload::{message::from_wire, parse};
+    use crate::testing::Agents as _;
+    use holdfast_config::workload::parse;
     use holdfast_node::{
         snapshot::ClusterSnapshot,
         testing::{SharedLedger, TestCluster},
@@ -93,7 +89,7 @@ mod tests {
 
     fn shop(path: &str) -> v1::WorkloadSpec {
         let file = format!(
-            "[workload.shop]\nexec.command = ['sh']\ndata = {{ path = '{path}', backup.to = '/mnt/backup' }}"
+            "[workload.shop]\nexec.command = ['sh']\ndata = {{ path = '{path}', backup = {{ to = '/mnt/backup', password = 'none' }} }}"
         );
         parse("shop.toml", &file).unwrap().remove(0)
     }
@@ -113,31 +109,6 @@ mod tests {
             let notes = client.apply_workloads(request).await.unwrap().into_inner().changes.remove(0).notes;
             let warnings = notes.iter().filter(|note| note.contains("is a symbolic link to /disk/uploads"));
             assert_eq!(warnings.count(), 1, "{notes:?}");
-        }
-    }
-
-    #[test]
-    fn status_warns_until_the_link_is_gone() {
-        let mut stage = TestCluster::founded();
-        stage.play(Body::WorkloadsApplied {
-            specs: vec![from_wire(&shop("/srv/shop")).unwrap()],
-            if_version: None,
-        });
-        stage.place("shop", 2);
-        let generation = stage.ledger.workloads["shop"].slots[&0].placement.as_ref().unwrap().generation;
-        for links in [vec![DataLink::new("/srv/shop/uploads", "/disk/uploads")], Vec::new()] {
-            let expected = links.len();
-            let body = Body::InstanceReported {
-                node: NodeId(2),
-                workload: "shop".into(),
-                index: 0,
-                generation,
-                instance: InstanceId(9),
-                report: Report::DataLinks { links },
-            };
-            stage.play(body);
-            let reasons = stage.view().status(true).reasons;
-            assert_eq!(reasons.iter().filter(|reason| reason.contains("/disk/uploads")).count(), expected);
         }
     }
 }

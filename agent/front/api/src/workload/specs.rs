@@ -3,15 +3,31 @@
 use crate::errors::invalid;
 use cluster_core::{
     alerting::Condition,
-    driver::systemd::service_of,
+    driver::systemd::{service_of, why_needed_everywhere},
     ledger::{Ledger, WorkloadSpec},
 };
 use holdfast_common::limits::SPECS_PER_APPLY;
-use holdfast_config::{check_schedule, workload::message::from_wire};
+use holdfast_config::{check_schedule, convert::ToWire as _, workload::message::from_wire};
 use holdfast_proto::v1;
 use holdfast_workload::units::placed_units;
 use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;
+
+/// Fills in the defaults that depend on the cluster. Returns the specifications that can be read.
+pub fn complete(ledger: &Ledger, messages: &mut [v1::WorkloadSpec]) -> Vec<WorkloadSpec> {
+    let complete = |message: &mut v1::WorkloadSpec| {
+        let mut spec = from_wire(message).ok()?;
+        super::repositories::complete(ledger, &mut spec);
+        if let Some((data, snapshots)) = message.data.as_mut().zip(spec.storage.snapshots()) {
+            data.backup = snapshots.backup.to_wire();
+        }
+        if let Some(database) = spec.storage.postgresql() {
+            message.postgresql = database.to_wire();
+        }
+        Some(spec)
+    };
+    messages.iter_mut().filter_map(complete).collect()
+}
 
 pub fn workloads(specs: Vec<v1::WorkloadSpec>) -> Result<Vec<WorkloadSpec>, Status> {
     if specs.is_empty() {
@@ -60,6 +76,10 @@ pub fn check_units(ledger: &Ledger, specs: &[WorkloadSpec]) -> Result<(), Status
     for spec in specs {
         let Some(unit) = spec.driver.unit() else { continue };
         let name = spec.name.as_str();
+        let is_new = ledger.workloads.get(name).is_none_or(|known| known.spec.driver.unit() != Some(unit));
+        if let Some(why) = why_needed_everywhere(unit).filter(|_| is_new) {
+            return Err(invalid("INVALID_SPEC", why));
+        }
         if let Some(owner) = owners.insert(service_of(unit), name).filter(|owner| *owner != name) {
             let text = format!(
                 "workload {name}: workload {owner} has the unit {unit} already; delete that one first and wait until it has \
@@ -114,6 +134,8 @@ mod tests {
         stage.play(Body::WorkloadsApplied { specs: vec![spec("web", "nginx.service")], if_version: None });
         let refused = |specs: &[WorkloadSpec]| check_units(&stage.ledger, specs).is_err();
         assert!(refused(&[spec("web2", "nginx.service")]));
+        assert!(refused(&[spec("sftp", "ssh.service")]) && refused(&[spec("console", "getty@tty1.service")]));
+        assert!(!refused(&[spec("sftp", "sshd-partners.service")]));
         assert!(refused(&[spec("a", "x.service"), spec("b", "x.service")]));
         assert!(refused(&[spec("a", "nginx.timer")]), "it would start the same service");
         assert!(!refused(&[spec("web", "nginx.service"), spec("a", "x.service")]), "the same again");

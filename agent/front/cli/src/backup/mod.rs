@@ -18,8 +18,8 @@ use crate::{client::CliClient, interruption, json};
 use clap::Subcommand;
 use holdfast_common::size::size;
 use holdfast_proto::v1::{
-    Backup, BackupWorkloadRequest, GetWorkloadRequest, Instance, ListBackupsRequest,
-    TakeOverSnapshotsRequest, Workload,
+    Backup, BackupWorkloadRequest, ChangeBackupPasswordRequest, GetWorkloadRequest, Instance,
+    ListBackupsRequest, PlanAction, TakeOverSnapshotsRequest, Workload,
 };
 use restore::RestoreArgs;
 use std::time::Duration;
@@ -75,11 +75,33 @@ pub enum BackupCommand {
         #[command(flatten)]
         if_exists: IfExists,
     },
+    /// Give an existing repository the password that the workload's file names, or the secret backup-password
+    ChangePassword {
+        #[arg(required_unless_present = "ledger")]
+        workload: Option<String>,
+        /// The repository with the ledger's backups
+        #[arg(long, conflicts_with = "workload")]
+        ledger: bool,
+    },
     /// Use the snapshots of another cluster that is gone for good
     TakeOver {
         /// The id of that cluster, as the error about its snapshots names it
         id: String,
     },
+}
+
+/// `workload` is `None` for the ledger's backups. Returns the result, also as a sentence.
+pub async fn change_password(
+    client: &CliClient,
+    workload: Option<String>,
+) -> Result<(PlanAction, String), CliError> {
+    let name = workload.as_deref().map_or_else(|| "the ledger".to_owned(), or_dash);
+    let action = client.change_backup_password(ChangeBackupPasswordRequest { workload }).await?.action();
+    let sentence = match action {
+        PlanAction::Unchanged => format!("The backups of {name} have no former password."),
+        _ => format!("The backups of {name} have the new password. The former one no longer opens them."),
+    };
+    Ok((action, sentence))
 }
 
 pub async fn run(session: &Session, command: BackupCommand) -> Result<u8, CliError> {
@@ -122,6 +144,10 @@ pub async fn run(session: &Session, command: BackupCommand) -> Result<u8, CliErr
                 Err(error) if if_exists.excuses(&error) => session.absent("data with the id", &id)?,
                 outcome => return outcome,
             }
+        }
+        BackupCommand::ChangePassword { workload, ledger: _ } => {
+            let (action, sentence) = change_password(&client, workload).await?;
+            session.acted(action, &sentence)?;
         }
         BackupCommand::TakeOver { id } => {
             client.take_over_snapshots(TakeOverSnapshotsRequest { cluster: id.clone() }).await?;

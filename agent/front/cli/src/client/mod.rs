@@ -68,6 +68,8 @@ pub const LEAVE_LIMIT: Duration = Duration::from_secs(120);
 pub const STORE_LIMIT: Duration = Duration::from_secs(65);
 /// Time limit for restoring a ledger, whose entries are written one after the other.
 pub const RESTORE_LIMIT: Duration = Duration::from_secs(600);
+/// For a change of a repository's password, which may wait for a running backup.
+const PASSWORD_LIMIT: Duration = Duration::from_secs(120);
 /// The most bytes of a saved ledger in one message.
 const PIECE_BYTES: usize = 256 * 1024;
 /// Larger responses are refused. The same limit applies between agents.
@@ -305,6 +307,7 @@ impl CliClient {
         restore_workload(RestoreWorkloadRequest) -> RestoreWorkloadResponse by WorkloadServiceClient within REQUEST_LIMIT;
         discard_data(DiscardDataRequest) -> DiscardDataResponse by WorkloadServiceClient within REQUEST_LIMIT;
         take_over_snapshots(TakeOverSnapshotsRequest) -> TakeOverSnapshotsResponse by WorkloadServiceClient within REQUEST_LIMIT;
+        change_backup_password(ChangeBackupPasswordRequest) -> ChangeBackupPasswordResponse by WorkloadServiceClient within PASSWORD_LIMIT;
         restart_workload(RestartWorkloadRequest) -> RestartWorkloadResponse by WorkloadServiceClient within REQUEST_LIMIT;
         acknowledge_failure(AcknowledgeFailureRequest) -> AcknowledgeFailureResponse by FailureServiceClient within REQUEST_LIMIT;
         unacknowledge_failure(UnacknowledgeFailureRequest) -> UnacknowledgeFailureResponse by FailureServiceClient within REQUEST_LIMIT;

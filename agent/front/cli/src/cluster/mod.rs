@@ -11,7 +11,7 @@ use crate::{
     text::or_dash,
     workload::{
         self,
-        stop::{out_of_reach, unsaved, wait_until_saved, warn_of_kills},
+        stop::{out_of_reach, unsaved, wait_until_saved},
         wait::wait_for_start,
     },
 };
@@ -87,7 +87,6 @@ async fn stop(session: &Session, client: &CliClient) -> Result<(), CliError> {
     let mut problems = Vec::new();
     for workload in workload::all(client).await? {
         let workload = wait_until_saved(client, workload).await?;
-        warn_of_kills(&workload);
         if let Some(warning) = unsaved(&workload) {
             eprintln!("holdfast: {warning}");
         }

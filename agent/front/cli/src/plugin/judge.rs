@@ -11,6 +11,7 @@ use crate::{
     text::{RenderContext, ago, count, word},
     workload::protection,
 };
+use holdfast_language::facts;
 use holdfast_proto::v1::{
     AgentState, Condition, Failure, GetStatusResponse, Health, InstanceState, Node, NodeState,
     ProtectionState, Scheduling, Workload,
@@ -127,8 +128,13 @@ pub fn workload(workload: &Workload, status: &GetStatusResponse, limits: &Limits
         (state, if is_starting { format!("is starting, {counts}") } else { counts })
     };
     let risk = workload.protection.as_ref().filter(|found| found.state() == ProtectionState::AtRisk);
-    let (state, text) = match risk.filter(|_| state == State::Ok && limits.warning.is_none()) {
-        Some(risk) => (State::Warning, format!("{text}; {}", protection::summary(risk))),
+    let problems =
+        facts::texts(&status.reasons, &status.reasons_facts).into_iter().take(status.problem_count as usize);
+    let problem = risk
+        .map(protection::summary)
+        .or_else(|| problems.filter(|why| why.is_about(name)).map(String::from).next());
+    let (state, text) = match problem.filter(|_| state == State::Ok && limits.warning.is_none()) {
+        Some(problem) => (State::Warning, format!("{text}; {problem}")),
         None if workload.maintenance_until.is_some() => (state, format!("{text}; it is in maintenance mode")),
         None => (state, text),
     };

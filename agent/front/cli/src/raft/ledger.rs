@@ -26,8 +26,8 @@ use holdfast_proto::{
 };
 use std::path::{Path, PathBuf};
 
-const CLEAR_TEXT: &str = "A saved ledger has passwords in clear text: those of replication, and those in workload and \
-                          alerting files. Protect it like a password file.";
+const CLEAR_TEXT: &str = "A saved ledger has the passwords that are typed into workload and alerting files in clear \
+                          text. Protect it like a password file.";
 
 #[derive(Clone, Debug, Args, PartialEq, Eq)]
 pub struct SnapshotArgs {
@@ -55,7 +55,6 @@ pub enum SnapshotCommand {
     #[command(after_help = "The old cluster must be off: otherwise its singletons would run twice.")]
     Restore(RestoreArgs),
     /// Have the leader back the ledger up regularly
-    #[command(after_help = CLEAR_TEXT)]
     Schedule(ScheduleArgs),
     /// The regular backups of the ledger, the newest first
     List(StoreArgs),
@@ -116,17 +115,20 @@ pub struct ScheduleArgs {
     /// A directory that all voters can reach, or a store such as s3://BUCKET/PREFIX
     #[arg(long, value_name = "STORE", required_unless_present = "off")]
     pub to: Option<String>,
-    /// The time between two backups
-    #[arg(long, value_name = "TIME", default_value = "1h")]
-    pub every: String,
-    /// How many backups stay
-    #[arg(long, value_name = "N", default_value_t = 48)]
-    pub keep: u32,
-    /// A file on each voter with the password of the store
+    /// The time between two backups (default: as before, or 1h)
+    #[arg(long, value_name = "TIME")]
+    pub every: Option<String>,
+    /// How many of the newest backups stay, beside 7 daily, 5 weekly and 6 monthly ones (default: as before, or 48)
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub keep: Option<u32>,
+    /// A file on each voter with the password of the store (default: as before, or the secret backup-password)
     #[arg(long, value_name = "FILE")]
     pub password_file: Option<String>,
+    /// Let anyone who can read the store read the backups
+    #[arg(long, conflicts_with = "password_file")]
+    pub no_password: bool,
     /// Write no more backups
-    #[arg(long, conflicts_with_all = ["to", "password_file"])]
+    #[arg(long, conflicts_with_all = ["to", "password_file", "no_password"])]
     pub off: bool,
 }
 
@@ -287,9 +289,14 @@ async fn blocking<T: Send + 'static>(
 }
 
 async fn schedule(session: &Session, args: ScheduleArgs) -> Result<(), CliError> {
-    let every_ms = milliseconds(&args.every).map_err(|error| CliError::Usage(format!("--every: {error}")))?;
+    let every = args.every.as_deref().map(milliseconds).transpose();
+    let every_ms = match every.map_err(|error| CliError::Usage(format!("--every: {error}")))? {
+        Some(0) => return Err(CliError::Usage("--every: write at least 10s".to_owned())),
+        given => given.unwrap_or_default(),
+    };
+    let (keep, no_password) = (args.keep.unwrap_or_default(), args.no_password);
     let password = args.password_file.map(|file| SecretSource { source: Some(SecretFrom::File(file)) });
-    let spec = |to: String| BackupSpec { every_ms, keep: args.keep, to, password, ..BackupSpec::default() };
+    let spec = |to: String| BackupSpec { every_ms, keep, to, password, no_password, ..BackupSpec::default() };
     if let Some(to) = args.to.as_ref().filter(|to| !is_store(to)) {
         let what =
             format!("--to {to}: write an absolute path that all voters can reach, or s3://BUCKET/PREFIX");
@@ -298,22 +305,14 @@ async fn schedule(session: &Session, args: ScheduleArgs) -> Result<(), CliError>
     let backup = args.to.filter(|_| !args.off).map(spec);
     let sentence = match &backup {
         Some(backup) => format!(
-            "The leader backs the ledger up to {} every {}. holdfast raft snapshot list shows the backups.",
-            or_dash(&backup.to),
-            span(every_ms)
+            "The leader backs the ledger up to {}. holdfast raft snapshot list shows the schedule and the backups.",
+            or_dash(&backup.to)
         ),
         None => "The ledger isn't backed up any more. The backups in the store stay.".to_owned(),
     };
-    let is_unprotected = backup.as_ref().is_some_and(|backup| backup.password.is_none());
     let request = SetLedgerBackupRequest { request_id: request_ids::next(), backup };
     let answer = session.connect().await?.set_ledger_backup(request).await?;
-    session.acted(answer.action(), &sentence)?;
-    if is_unprotected {
-        eprintln!(
-            "Warning: without --password-file, anyone who can read the store can read the backups. {CLEAR_TEXT}"
-        );
-    }
-    Ok(())
+    session.acted(answer.action(), &sentence)
 }
 
 async fn list(session: &Session, args: StoreArgs) -> Result<(), CliError> {
@@ -354,7 +353,10 @@ fn backups(answer: &ListLedgerBackupsResponse, view: RenderContext) -> String {
     let mut out = String::new();
     if answer.every_ms > 0 {
         let (to, every) = (or_dash(&answer.to), span(answer.every_ms));
-        out.push_str(&format!("To {to} every {every}; the last {} stay.\n", answer.keep));
+        out.push_str(&format!(
+            "To {to} every {every}; the last {} stay, and some older ones.\n",
+            answer.keep
+        ));
     }
     if let Some(why) = &answer.error {
         let text = format!("The last attempt failed: {}", or_dash(why));

@@ -6,7 +6,7 @@ use crate::{
 };
 use cluster_core::{
     ids::ClusterId,
-    ledger::{BackupSpec, KeepLonger, Secret},
+    ledger::{BackupSpec, Secret},
 };
 use holdfast_backup::{LEDGER_FILE, Settings, Snapshot, VARIABLE};
 use holdfast_common::files::{create_dir, sync_parent};
@@ -155,19 +155,11 @@ pub struct Store {
 impl Store {
     fn settings(&self, path: &Path) -> Settings {
         let (to, password) = (self.to.clone(), self.password.clone());
-        let backup = BackupSpec {
-            every_ms: 0,
-            keep: 1,
-            to,
-            password,
-            before: None,
-            after: None,
-            keep_longer: KeepLonger::default(),
-        };
+        let backup = BackupSpec { keep: 1, to, password, ..BackupSpec::default() };
         Settings::of_ledger(
             &self.cluster,
             ClusterId::default(),
-            &backup,
+            Settings::of_repository(&backup, None),
             path.to_string_lossy().into_owned(),
             "-".to_owned(),
         )

@@ -15,8 +15,8 @@ use crate::{
 use clap::{Args, Subcommand};
 use cluster_core::{ledger::is_secret_name, text::catalogue::secrets};
 use holdfast_proto::v1::{
-    ClusterSecret, DeleteSecretRequest, GetSecretRequest, ListSecretsRequest, PlanAction, SetSecretRequest,
-    SetSecretResponse,
+    ClusterSecret, DeleteSecretRequest, GetSecretRequest, ListSecretsRequest, PlanAction, RepositoryName,
+    SetSecretRequest, SetSecretResponse,
 };
 use std::{io::IsTerminal as _, path::PathBuf};
 
@@ -31,6 +31,9 @@ pub enum SecretCommand {
     /// Delete a secret that nothing uses
     Delete {
         name: String,
+        /// Delete it although it has been the password of backups
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         if_exists: IfExists,
     },
@@ -61,7 +64,7 @@ pub struct SetArgs {
     /// Keep the value if the secret exists
     #[arg(long)]
     if_missing: bool,
-    /// Replace it although it is the password of snapshots
+    /// If it is the password of snapshots, change it together with their repositories
     #[arg(long)]
     force: bool,
 }
@@ -74,9 +77,12 @@ pub async fn run(session: &Session, command: SecretCommand) -> Result<u8, CliErr
             session.answer_list("secrets", &secrets, |secrets| table(secrets, session.view))?;
         }
         SecretCommand::Get { name } => get(session, name).await?,
-        SecretCommand::Delete { name, if_exists } => {
-            let deleted =
-                session.connect().await?.delete_secret(DeleteSecretRequest { name: name.clone() }).await;
+        SecretCommand::Delete { name, force, if_exists } => {
+            let deleted = session
+                .connect()
+                .await?
+                .delete_secret(DeleteSecretRequest { name: name.clone(), force })
+                .await;
             match deleted.map_err(CliError::from) {
                 Err(error) if if_exists.excuses(&error) => session.absent("secret", &name)?,
                 Err(error) => return Err(error),
@@ -122,6 +128,7 @@ async fn set(session: &Session, args: SetArgs) -> Result<(), CliError> {
     }
     let value = if generate { value::generate() } else { value::read(&name)? };
     let client = session.connect().await?;
+    let is_backup_password = name == cluster_core::ledger::BACKUP_PASSWORD;
     let answer = client.set_secret(SetSecretRequest { name, value, restart, if_missing, force }).await?;
     session.answer(&answer, |answer| describe(answer, restart))?;
     if answer.insecure {
@@ -132,10 +139,35 @@ async fn set(session: &Session, args: SetArgs) -> Result<(), CliError> {
             "A backup of the ledger can't restore it until you save its key: holdfast secret export-key FILE"
         );
     }
+    if is_backup_password && answer.action() != PlanAction::Unchanged {
+        eprintln!(
+            "Keep a copy of this password outside the cluster: if you lose it, you lose the backups. `holdfast secret get \
+             backup-password` prints it."
+        );
+    }
+    change_repositories(&client, &answer.repositories_to_change).await?;
     match answer.secret.filter(|_| restart) {
         Some(secret) => wait_for_users(&client, &secret).await,
         None => Ok(()),
     }
+}
+
+/// A repository that can't be changed keeps working with its former password, so the others are still tried.
+async fn change_repositories(client: &CliClient, repositories: &[RepositoryName]) -> Result<(), CliError> {
+    let mut failures = Vec::new();
+    for repository in repositories {
+        match crate::backup::change_password(client, repository.workload.clone()).await {
+            Ok((_, sentence)) => eprintln!("{sentence}"),
+            Err(error) => failures.push(error.to_string()),
+        }
+    }
+    if failures.is_empty() {
+        return Ok(());
+    }
+    let failures = failures.join("; ");
+    Err(CliError::Failed(format!(
+        "{failures}. Backups continue with the former password until `holdfast backup change-password` succeeds"
+    )))
 }
 
 /// A service that has returned to the last good value is healthy, but the command has failed.

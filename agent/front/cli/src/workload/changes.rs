@@ -251,8 +251,7 @@ fn merge_fields(spec: &WorkloadSpec, fields: &mut Settings) {
     if recovery.move_after_confirmed {
         fields.insert("recovery.move_after".to_owned(), "confirmed".into());
     }
-    let is_process = spec.docker.is_none() && spec.systemd.is_none() && spec.compose.is_none();
-    if !is_process && from_wire(spec).is_ok_and(|spec| spec.recovery.own_stop_timeout_ms().is_none()) {
+    if from_wire(spec).is_ok_and(|spec| spec.recovery.own_stop_timeout_ms().is_none()) {
         fields.remove("recovery.stop_timeout_ms");
     }
 }
@@ -358,7 +357,7 @@ mod tests {
             ("recovery.move_after", r#""0s""#, "nothing"),
             ("recovery.stop_all", "false", "nothing"),
             ("recovery.stop_signal", r#""SIGINT""#, "nothing"),
-            ("recovery.stop_timeout", r#""1m""#, r#""10s""#),
+            ("recovery.stop_timeout", r#""1m""#, "nothing"),
             ("recovery.restart.on", r#""failure""#, r#""always""#),
             ("recovery.restart.attempts", "0", "3"),
             ("recovery.restart.backoff", r#""1s..1h""#, r#""500ms..30s""#),
@@ -396,6 +395,7 @@ mod tests {
             r#"hooks.pre_stop.command: nothing becomes ["a"]"#,
             r#"hooks.pre_stop.timeout: nothing becomes "30s""#,
             r#"kind: "singleton" becomes "cron""#,
+            "recovery.restart.attempts: 3 becomes 0",
             r#"schedule: nothing becomes "0 2 * * *""#,
             r#"timezone: nothing becomes "UTC""#,
         ];

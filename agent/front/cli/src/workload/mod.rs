@@ -5,6 +5,7 @@ mod apply;
 pub(super) mod arrival;
 mod changes;
 mod compose;
+mod confirmation;
 pub(super) mod database;
 pub(super) mod database_care;
 mod exec;

@@ -240,7 +240,7 @@ fn how_it_stops(spec: &ledger::WorkloadSpec) -> String {
     };
     let time = match (recovery.own_stop_timeout_ms(), source) {
         (None, Some(source)) => format!("the {source}'s time"),
-        _ => span(recovery.stop_timeout_ms),
+        _ => span(spec.planned_stop_ms()),
     };
     format!("{signal}{to}; SIGKILL after {time}")
 }
@@ -288,12 +288,11 @@ fn limits(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
             Some((false, Some(ms))) => span(ms),
             _ => cluster_core::time::span_of(ledger::MOVE_AFTER),
         };
-        let usual = data.backup.as_ref().map_or(0, |backup| backup.every_ms.saturating_mul(2));
-        let may_lose = span(data.may_lose_ms.unwrap_or(usual));
-        lines.push((
-            "Lost host",
-            format!("is waited for {waits}; then up to {may_lose} of writes may be lost"),
-        ));
+        let then = match data.may_lose_ms.unwrap_or_default() {
+            0 => "a start elsewhere needs --accept-loss".to_owned(),
+            ms => format!("up to {} of writes may be lost", span(ms)),
+        };
+        lines.push(("Lost host", format!("is waited for {waits}; then {then}")));
     }
 }
 
@@ -315,12 +314,12 @@ mod tests {
     fn the_settings_for_stops_restarts_and_checks_are_shown() {
         let (exec, unit, image) = ("exec.command = [\"a\"]", "systemd.unit = \"a\"", "docker.image = \"a\"");
         for (driver, keys, name, text) in [
-            (exec, "", "Stop", "SIGTERM to the main process; SIGKILL after 10 s"),
+            (exec, "", "Stop", "SIGTERM to the main process; SIGKILL after 1 min 30 s"),
             (
                 exec,
                 "recovery = { stop_signal = \"INT\", stop_all = true }",
                 "Stop",
-                "SIGINT to all processes; SIGKILL after 10 s",
+                "SIGINT to all processes; SIGKILL after 1 min 30 s",
             ),
             (unit, "", "Stop", "the unit's signal; SIGKILL after the unit's time"),
             (image, "recovery.stop_timeout = \"10s\"", "Stop", "the image's signal; SIGKILL after 10 s"),
@@ -359,12 +358,12 @@ mod tests {
     fn a_job_is_begun_a_limited_number_of_times() {
         let job = |keys: &str| line(&format!("exec.command = [\"a\"]\n{keys}"), "Recovery");
         assert_eq!(
-            job("kind = \"once\""),
+            job("kind = \"once\"\nrecovery.restart.attempts = 3"),
             "a run is begun at most 4 times, on whatever nodes, 500 ms to 30 s apart; then it stays failed until \
              `holdfast workload start w`"
         );
         assert_eq!(
-            job("kind = \"cron\"\nschedule = \"0 2 * * *\"\nrecovery.restart.attempts = 0"),
+            job("kind = \"cron\"\nschedule = \"0 2 * * *\""),
             "a run is begun only once; then it has failed, and the job runs at its next time"
         );
     }

@@ -7,9 +7,6 @@ use crate::{
     text::{or_dash, span},
 };
 use clap::Args;
-use cluster_core::text::catalogue::records;
-use holdfast_language::facts;
-
 use holdfast_config::workload::message;
 use holdfast_proto::v1::{GetNodeRequest, StopWorkloadRequest, Workload};
 use std::{
@@ -63,7 +60,6 @@ pub async fn stop(session: &Session, client: &CliClient, args: StopArgs) -> Resu
         (false, _) => format!("{} will stop, and stays stopped.\n", or_dash(&w.name)),
     };
     session.changed(&workload, action, text)?;
-    warn_of_kills(&workload);
     if !unreachable.is_empty() {
         let what = format!(
             "{} may still be running: {}; holdfast workload show {0} shows when it has ended",
@@ -75,14 +71,6 @@ pub async fn stop(session: &Session, client: &CliClient, args: StopArgs) -> Resu
     match unsaved(&workload) {
         Some(what) if !no_wait && !accept_loss => Err(CliError::Failed(what)),
         _ => Ok(0),
-    }
-}
-
-/// Names the instances that didn't stop in time.
-pub fn warn_of_kills(workload: &Workload) {
-    let (name, killed) = (or_dash(&workload.name), records::KILLED_AT_STOP.text());
-    for instance in workload.instances.iter().filter(|i| facts::detail(i).has(records::KILLED_AT_STOP)) {
-        eprintln!("holdfast: instance {} was {killed}; see recovery.stop_timeout of {name}", instance.index);
     }
 }
 

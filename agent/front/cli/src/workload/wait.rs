@@ -8,6 +8,8 @@ use crate::{
     error_json,
     text::or_dash,
 };
+use cluster_core::text::catalogue::instances;
+use holdfast_language::facts;
 use holdfast_proto::v1::{
     CheckState, Instance, InstanceState, PlanAction, PlannedChange, ProjectServiceState, VersionState,
     Workload, WorkloadKind,
@@ -49,6 +51,7 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
     let mut waited = change.action() != PlanAction::Unchanged;
     let mut progress = Progress::new(&change.workload);
     let mut limit_from = Instant::now();
+    let mut transfer_host = None;
     loop {
         let workload = client.follow_workload(&change.workload).await.map_err(|error| lost(&name, error))?;
         if let Some(error) = failed_job(&workload, change.version) {
@@ -64,6 +67,12 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
             return Ok(End::Stopped(what));
         }
         was_started = true;
+        if let Some(note) = held_rollback(&workload) {
+            return Err(progress.explain(client, CliError::Failed(or_dash(note))).await);
+        }
+        if workload.volume.as_ref().is_some_and(|volume| volume.transferring) {
+            transfer_host = transfer_host.or_else(|| host_of(&workload).map(str::to_owned));
+        }
         let just_started = progress.observe(&workload);
         match outcome(&workload, change.version) {
             Some(Ok(HEALTHY)) if just_started.is_some() => {}
@@ -79,6 +88,8 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
                     }
                     return Err(CliError::Failed(why));
                 }
+                check_host_of_directory(&workload, transfer_host.as_deref())?;
+                super::confirmation::wait(client, workload.clone()).await?;
                 // The wait leaves out what can't run now, such as a daemon on a node that is away.
                 let missing = state::missing(&workload, &state::nodes(client).await);
                 let state = if missing.is_some() && state == HEALTHY { "is applied" } else { state };
@@ -117,6 +128,35 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
         }
         progress.report(client, &workload, &status).await;
         tokio::time::sleep(POLL).await;
+    }
+}
+
+/// The note that a failing update stays, because it may have changed the data.
+fn held_rollback(workload: &Workload) -> Option<&String> {
+    let protection = workload.protection.as_ref().filter(|_| is_updating(workload))?;
+    let mut notes = protection.notes.iter().zip(&protection.notes_facts);
+    notes
+        .find(|(note, fact)| facts::text(note, Some(fact)).has(instances::UPDATE_CHANGED_DATA))
+        .map(|(note, _)| note)
+}
+
+fn host_of(workload: &Workload) -> Option<&str> {
+    workload.instances.first()?.node.as_deref()
+}
+
+/// Fails if the files of a former volume were meant for `transfer_host`, and another host has got them instead.
+fn check_host_of_directory(workload: &Workload, transfer_host: Option<&str>) -> Result<(), CliError> {
+    let has_copies =
+        workload.spec.as_ref().and_then(|spec| spec.data.as_ref()).is_some_and(|data| data.copies.is_some());
+    match transfer_host.zip(host_of(workload)) {
+        Some((wanted, host)) if wanted != host && !has_copies => Err(CliError::Failed(format!(
+            "{} runs with all its files on {}, because they couldn't be copied into a directory on {}. The directory there \
+             is outdated, so don't start the service on it",
+            or_dash(&workload.name),
+            or_dash(host),
+            or_dash(wanted)
+        ))),
+        _ => Ok(()),
     }
 }
 
@@ -339,6 +379,14 @@ mod tests {
         let earlier = Some(holdfast_proto::timestamp(1));
         assert!(is_stopped_job(&job(None), false) && is_stopped_job(&job(earlier), true));
         assert!(!is_stopped_job(&job(earlier), false), "its file is unchanged since it completed");
+    }
+
+    #[test]
+    fn a_directory_on_another_host_than_intended_is_a_failure() {
+        let instances = vec![Instance { node: Some("n2".into()), ..Instance::default() }];
+        let workload = Workload { instances, ..Workload::default() };
+        let is_right = |intended| check_host_of_directory(&workload, intended).is_ok();
+        assert_eq!([None, Some("n2"), Some("n1")].map(is_right), [true, true, false]);
     }
 
     #[test]

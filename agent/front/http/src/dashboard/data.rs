@@ -191,9 +191,14 @@ pub fn workload(backend: &Backend, name: &str) -> Option<WorkloadPage> {
         targets.sort_unstable();
         let (failures, failure_count) =
             related(view, |subject| matches!(subject, Subject::Workload(of, _) if of == name));
+        let shown = |check: &v1::Check| v1::Check {
+            target: holdfast_access::redaction::target_of_check(check),
+            ..check.clone()
+        };
+        let checks = workload.checks.iter().map(shown).collect();
         Some(WorkloadPage {
             standings: Hosts::new(view).standings(&workload),
-            workload: v1::Workload { placement, ..workload },
+            workload: v1::Workload { placement, checks, ..workload },
             failures,
             failure_count,
             targets,

@@ -1,6 +1,6 @@
 //! Who asks for a page: what they may see, and their language. Requests that may see nothing are answered here.
 //!
-//! Reading needs a login, except with `web.public`, and for users of this host who may read its API. Beyond this host,
+//! Reading needs a login, except with `web.public`, and for users of this host who have a role. Beyond this host,
 //! nothing is served without TLS.
 
 use super::page;
@@ -140,7 +140,7 @@ impl Visitor {
             // A website could have its own name lead to this host, and read the answers to its visitors' browsers.
             // Visitors that a proxy lets in are users of other hosts.
             Some(Proof::User(user)) => {
-                web.local.role(user).is_some() && is_own_host(&parts.headers) && !is_forwarded(&parts.headers)
+                web.local.role(user).is_some() && is_own_host(&parts.headers) && !is_forwarded(parts)
             }
             _ => false,
         }

@@ -67,6 +67,9 @@ fn ports<'a>(endpoint: &Endpoint<'a>) -> BTreeMap<&'a str, u16> {
     ports
 }
 
+/// Anyone who reaches the port can read the list, so it leaves out the parameters whose names have one of these words.
+const CREDENTIALS: [&str; 8] = ["auth", "credential", "key", "pass", "pwd", "secret", "sig", "token"];
+
 /// The labels from which Prometheus builds the URL that it scrapes.
 fn request_labels(spec: &WorkloadSpec, name: &str, port: u16) -> BTreeMap<String, String> {
     let mut labels = BTreeMap::new();
@@ -83,7 +86,8 @@ fn request_labels(spec: &WorkloadSpec, name: &str, port: u16) -> BTreeMap<String
     labels.insert("__metrics_path__".into(), decode(url.path()));
     for (key, value) in url.query().unwrap_or_default().split('&').filter_map(|pair| pair.split_once('=')) {
         // Prometheus 2 refuses the whole list if one label has another character in its name.
-        if key.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
+        let is_credential = CREDENTIALS.iter().any(|word| key.to_ascii_lowercase().contains(word));
+        if key.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') && !is_credential {
             labels.entry(format!("__param_{key}")).or_insert_with(|| decode(&value.replace('+', " ")));
         }
     }

@@ -6,16 +6,13 @@ use crate::{
     restic::{Restic, process::Job},
 };
 use cluster_core::text::ToText;
+use jiff::{Timestamp, civil::DateTime, tz::Offset};
 use std::{cmp::Reverse, collections::BTreeSet};
 
 /// Data of removed snapshots that may stay, and the most that is written again at a time to remove more.
 const UNUSED: &str = "10%";
 const REPACKED: &str = "1G";
 const HOUR_MS: u64 = 60 * 60 * 1_000;
-const DAY_MS: u64 = 24 * HOUR_MS;
-const WEEK_MS: u64 = 7 * DAY_MS;
-/// 1970 began on a Thursday.
-const MONDAY_TO_THURSDAY_MS: u64 = 3 * DAY_MS;
 
 /// Removes the snapshots of this instance that the settings don't keep, and once an hour the data that no snapshot
 /// needs. `all` begins with the newest snapshot.
@@ -56,6 +53,14 @@ fn prune(restic: &Restic<'_>, repacked: &str) -> Result<(), DataError> {
     restic.run(Job { action: "removing old data of", args, low_priority: true, ..Job::default() }).map(drop)
 }
 
+/// Gives the year of a period, and the period's number in that year.
+type PeriodOf = fn(DateTime) -> (i16, i16);
+
+fn in_utc(snapshot: &Snapshot) -> DateTime {
+    let time = i64::try_from(snapshot.time.0).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
+    Offset::UTC.to_datetime(time.unwrap_or(Timestamp::MAX))
+}
+
 /// The ids of the snapshots that aren't needed any more.
 fn old<'a>(settings: &Settings, all: &'a [Snapshot]) -> Vec<&'a str> {
     let ours = || all.iter().filter(|snapshot| snapshot.belongs_to(settings));
@@ -68,14 +73,16 @@ fn old<'a>(settings: &Settings, all: &'a [Snapshot]) -> Vec<&'a str> {
 
     let mut by_time: Vec<&Snapshot> = ours().filter(|snapshot| !snapshot.after_crash).collect();
     by_time.sort_by_key(|snapshot| Reverse(snapshot.time));
-    let spans = [
-        (settings.keep_hourly, HOUR_MS, 0),
-        (settings.keep_daily, DAY_MS, 0),
-        (settings.keep_weekly, WEEK_MS, MONDAY_TO_THURSDAY_MS),
+    let periods: [(u32, PeriodOf); 5] = [
+        (settings.keep_hourly, |time| (time.year(), time.day_of_year() * 24 + i16::from(time.hour()))),
+        (settings.keep_daily, |time| (time.year(), time.day_of_year())),
+        (settings.keep_weekly, |time| (time.iso_week_date().year(), time.iso_week_date().week().into())),
+        (settings.keep_monthly, |time| (time.year(), time.month().into())),
+        (settings.keep_yearly, |time| (time.year(), 0)),
     ];
-    for (number, span, offset) in spans {
+    for (number, period_of) in periods {
         let mut newest = by_time.clone();
-        newest.dedup_by_key(|snapshot| (snapshot.time.0 + offset) / span);
+        newest.dedup_by_key(|snapshot| period_of(in_utc(snapshot)));
         kept.extend(newest.into_iter().take(count(number)).map(|snapshot| snapshot.id.as_str()));
     }
     let is_old = |snapshot: &&Snapshot| match snapshot.left_behind(settings) {
@@ -119,6 +126,22 @@ mod tests {
         assert_eq!(old(&settings, &all), ["b", "c", "e", "g"]);
         (settings.keep_daily, settings.keep_weekly) = (0, 9);
         assert_eq!(old(&settings, &all), ["b", "c", "e", "f"]);
+        (settings.keep_weekly, settings.keep_monthly) = (0, 2);
+        assert_eq!(old(&settings, &all), ["b", "c", "d", "e", "f"]);
+    }
+
+    #[test]
+    fn periods_follow_the_calendar_across_years() {
+        let all = parse(&[
+            ("a", "2027-01-01T00:00:00Z", "index=0"), // In the last week of 2026.
+            ("b", "2026-12-31T23:59:59Z", "index=0"),
+            ("c", "2026-01-01T00:00:00Z", "index=0"),
+            ("d", "2025-01-01T00:00:00Z", "index=0"),
+        ]);
+        let keeping = |settings: Settings| old(&Settings { keep: 1, ..settings }, &all);
+        assert_eq!(keeping(Settings { keep_weekly: 2, ..Settings::default() }), ["b", "d"]);
+        assert_eq!(keeping(Settings { keep_monthly: 3, ..Settings::default() }), ["d"]);
+        assert_eq!(keeping(Settings { keep_yearly: 3, ..Settings::default() }), ["c"]);
     }
 
     #[test]

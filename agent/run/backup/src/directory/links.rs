@@ -9,8 +9,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How long a data directory is searched before a snapshot and after a restore.
-pub(crate) const SEARCH_FOR: Duration = Duration::from_secs(5);
+/// How long a data directory is searched after a restore.
+const SEARCH_FOR: Duration = Duration::from_secs(5);
 /// Each host has its own programs, configuration, logs and devices, so links to them hide no data.
 const OF_THE_HOST: [&str; 13] = [
     "/bin",
@@ -30,7 +30,7 @@ const OF_THE_HOST: [&str; 13] = [
 
 /// Says which data a restore hasn't brought along.
 pub(crate) fn print_outside(root: &Path) {
-    for DataLink { path, target } in links_out_of(root, SEARCH_FOR) {
+    for DataLink { path, target } in links_out_of(root, SEARCH_FOR, |_| true) {
         output::print(&format!("{path} is a link to {target}, which is in no snapshot and wasn't restored"));
     }
 }
@@ -38,7 +38,11 @@ pub(crate) fn print_outside(root: &Path) {
 /// The first links in `directory` that point to data outside of it. Upper levels are searched first, because the time
 /// may not be enough for a large tree.
 #[must_use]
-pub fn links_out_of(directory: &Path, time_limit: Duration) -> Vec<DataLink> {
+pub fn links_out_of(
+    directory: &Path,
+    time_limit: Duration,
+    is_data: impl Fn(&Path) -> bool,
+) -> Vec<DataLink> {
     let Ok(root) = fs::canonicalize(directory) else { return Vec::new() };
     let deadline = Instant::now() + time_limit;
     let mut dirs = VecDeque::from([root.clone()]);
@@ -52,7 +56,9 @@ pub fn links_out_of(directory: &Path, time_limit: Duration) -> Vec<DataLink> {
             if kind.is_dir() && !super::is_ours(&entry.file_name()) {
                 dirs.push_back(entry.path());
             } else if kind.is_symlink() {
-                found.extend(link_out_of(&root, &entry.path()));
+                found.extend(
+                    link_out_of(&root, &entry.path()).filter(|link| is_data(Path::new(&link.target))),
+                );
             }
         }
     }
@@ -99,6 +105,6 @@ mod tests {
             symlink(format!("../../{name}"), &link).unwrap();
             DataLink::new(link.to_str().unwrap(), top.join(name).to_str().unwrap())
         });
-        assert_eq!(links_out_of(&top.join("data"), SEARCH_FOR), expected);
+        assert_eq!(links_out_of(&top.join("data"), SEARCH_FOR, |_| true), expected);
     }
 }

@@ -86,7 +86,7 @@ impl Restic<'_> {
     }
 
     /// Without a lock: that of a host that died while it removed old snapshots would block all others for long.
-    fn job(&self, words: [&str; 2]) -> Job<'static> {
+    pub(super) fn job(&self, words: [&str; 2]) -> Job<'static> {
         let args = words.into_iter().chain(["--no-lock"]).map(Into::into).collect();
         Job { action: ACTION, args, time_limit: Some(self.opens_within), ..Job::default() }
     }

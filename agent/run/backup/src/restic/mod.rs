@@ -4,6 +4,7 @@ mod classify;
 pub(super) mod cleaner;
 pub(super) mod listing;
 pub(super) mod locks;
+pub(super) mod password;
 pub(super) mod process;
 pub(super) mod repository;
 pub(super) mod variables;
@@ -11,6 +12,7 @@ pub(super) mod variables;
 use crate::{
     DataError, Settings,
     directory::{Directory, Work},
+    settings::{PUBLIC_PASSWORD, read_password},
     snapshot,
 };
 use cluster_core::text::{Text, ToText, catalogue::backups};
@@ -78,7 +80,9 @@ pub(crate) struct Restic<'a> {
     pub settings: &'a Settings,
     version: Version,
     pub repository: Repository,
-    pub password: String,
+    password: String,
+    /// Set while the repository may have this password instead.
+    former_password: Option<String>,
     /// The flock of the data directory, if this process has it. Each restic inherits it, so that the flock lasts until
     /// restic has ended, also if this process is killed.
     pub lock: Option<File>,
@@ -98,13 +102,18 @@ impl<'a> Restic<'a> {
     pub fn at(settings: &'a Settings, to: &str) -> Result<Self, DataError> {
         settings.check()?;
         let repository = Repository::find(to, &settings.workload)?;
-        let password = settings.read_password(&repository)?;
+        let password = read_password(settings.password.as_ref(), &repository)?;
+        // Its file may be gone by now. If the repository still needs it, the error is a wrong password.
+        let former = settings.former_password.as_ref();
+        let former_password =
+            former.and_then(|former| read_password(former.password.as_ref(), &repository).ok());
         let (version, _) = installed().map_err(DataError::Restic)?;
         Ok(Self {
             settings,
             version,
             repository,
             password,
+            former_password,
             lock: None,
             holder: String::new(),
             opens_within: OPENS_WITHIN,
@@ -113,7 +122,14 @@ impl<'a> Restic<'a> {
 
     /// The same with another repository, and without the flock.
     pub fn with(&self, repository: Repository) -> Self {
-        Self { repository, password: self.password.clone(), holder: String::new(), lock: None, ..*self }
+        Self {
+            repository,
+            password: self.password.clone(),
+            former_password: self.former_password.clone(),
+            holder: String::new(),
+            lock: None,
+            ..*self
+        }
     }
 
     /// Shares the flock of the data directory with each restic from now on. Whatever locks a repository needs it.
@@ -169,8 +185,10 @@ impl<'a> Restic<'a> {
 
     pub fn hide_secrets(&self, line: &str) -> String {
         let mut clean = repository::without_credentials(line);
-        let password = Some(self.password.clone()).filter(|password| password != crate::DEFAULT_PASSWORD);
-        for secret in secrets().chain(password.filter(|password| password.len() > 3)) {
+        let passwords = self.former_password.iter().chain([&self.password]).cloned();
+        for secret in
+            secrets().chain(passwords.filter(|password| password.len() > 3 && password != PUBLIC_PASSWORD))
+        {
             clean = clean.replace(&secret, "***");
         }
         clean

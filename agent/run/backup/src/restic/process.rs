@@ -174,7 +174,7 @@ impl Restic<'_> {
         OVERRIDES.iter().for_each(|name| _ = command.env_remove(name));
         command
             .env("RESTIC_REPOSITORY", self.repository.location())
-            .env("RESTIC_PASSWORD", &self.password)
+            .env("RESTIC_PASSWORD", self.present_password())
             .env("RESTIC_PROGRESS_FPS", "1")
             // restic reads `--time` in its time zone.
             .env("TZ", "UTC")

@@ -12,6 +12,7 @@ mod generations;
 mod last;
 mod locks;
 mod owners;
+mod passwords;
 mod postgres;
 mod records;
 mod s3;
@@ -43,6 +44,10 @@ const GROUPS: &[Group] = &[
         missing: missing_restic,
         tests: &[
             ("a_hanging_store_delays_a_stop_for_seconds", last::a_hanging_store),
+            (
+                "backups_continue_until_the_password_is_changed",
+                passwords::backups_continue_until_the_password_is_changed,
+            ),
             ("everything_about_files_survives", files::everything_about_files_survives),
             ("a_live_directory_can_change", files::a_live_directory_can_change),
             ("a_large_tree_costs_few_calls_for_each_file", files::a_large_tree_costs_few_calls_for_each_file),

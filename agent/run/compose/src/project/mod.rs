@@ -256,11 +256,18 @@ pub enum Content {
     Installed(String),
     /// It is one of the workload's files, and has the value of this secret of the cluster.
     Secret(String),
-    /// It is confidential, or the workload has no room for a further file. In Base64.
+    /// It is a part of the project, and so of its secret. In Base64.
     Inline(String),
 }
 
 impl Content {
+    /// Release 0.4 has stored the same file in another way.
+    #[must_use]
+    pub fn is_same_as(&self, newer: &Self) -> bool {
+        self == newer
+            || matches!(newer, Self::Inline(encoded) if BASE64_STANDARD.decode(encoded).is_ok_and(|bytes| self.is(&bytes)))
+    }
+
     /// False if the content is unknown here.
     #[must_use]
     pub fn is(&self, bytes: &[u8]) -> bool {
@@ -390,7 +397,7 @@ impl Project {
         }
     }
 
-    /// The contents of the confidential files that are stored in the project itself, by their keys in `files`.
+    /// The contents of the files that are stored in the project itself, by their keys in `files`.
     #[must_use]
     pub fn inline_files(&self) -> BTreeMap<&str, Vec<u8>> {
         let inline = self.files.iter().filter_map(|(path, file)| match &file.content {

@@ -22,6 +22,13 @@ const READABLE_BY_ALL: u32 = 0o004;
 /// That of a secret or a config without a file.
 const DEFAULT_MODE: u32 = 0o444;
 
+/// The files in the project's secret that count towards the limits of a workload's files.
+#[derive(Default)]
+pub(super) struct InlineFiles {
+    files: usize,
+    bytes: usize,
+}
+
 /// A file or a directory that was read.
 struct Found {
     source: PathBuf,
@@ -64,9 +71,11 @@ impl Translator<'_> {
 
     /// Whether the workload may have these further files. The project itself is a file, too.
     fn has_room_for(&self, files: usize, bytes: usize) -> bool {
-        let installed = self.result.installed.values().filter_map(FileSource::content);
-        self.result.installed.len() + files < FILES_MAX
-            && installed.map(<[u8]>::len).sum::<usize>() + bytes <= FILES_BYTES
+        self.result.installed.len() + self.inline.files + files < FILES_MAX
+            && self.result.installed.values().filter_map(FileSource::content).map(<[u8]>::len).sum::<usize>()
+                + self.inline.bytes
+                + bytes
+                <= FILES_BYTES
     }
 
     /// The owner of a file that everyone can read is left out, so that the version doesn't depend on who applies it.
@@ -79,7 +88,13 @@ impl Translator<'_> {
             Content::Directory
         } else if is_confidential || !self.has_room_for(1, content.len()) {
             Content::Inline(BASE64_STANDARD.encode(&content))
+        } else if self.options.as_compose {
+            // Any file may have a password.
+            self.inline.files += 1;
+            self.inline.bytes += content.len();
+            Content::Inline(BASE64_STANDARD.encode(&content))
         } else {
+            // The secret of a project with the rules of 0.3 is too small for its files.
             self.result.installed.insert(path, FileSource::Content(content.as_slice().into()));
             Content::Installed(checksum(&content))
         };

@@ -86,11 +86,13 @@ impl Cluster {
     }
 
     /// Only for Debian, where the directory above the settings is named after the version.
-    fn update_listing(&self) -> Result<()> {
+    fn update_listing(&self, is_of_workload: bool) -> Result<()> {
         let version = self.dir.parent().and_then(|dir| dir.file_name()?.to_str()?.parse().ok());
         // Debian's tools look for the server only at their own port.
-        let has_other_port = LockFile::read(&self.data).port().is_some_and(|port| Some(port) != self.port);
-        let is_debians = version.is_some_and(|version| has_version(&self.data, version)) && !has_other_port;
+        let lock = LockFile::read(&self.data);
+        let has_other_port = lock.port().is_some_and(|port| Some(port) != self.port);
+        let looks_unused = has_other_port || (is_of_workload && !lock.is_live());
+        let is_debians = version.is_some_and(|version| has_version(&self.data, version)) && !looks_unused;
         let (listed, unlisted) = (self.dir.join(MAIN_FILE), self.dir.join(UNLISTED_FILE));
         let (from, to) = match (listed.exists(), is_debians) {
             (false, true) => (unlisted, listed),
@@ -183,14 +185,16 @@ fn main_file_in(dir: &Path) -> PathBuf {
     if !listed.exists() && unlisted.exists() { unlisted } else { listed }
 }
 
-/// Hides the clusters that Holdfast has upgraded, or runs on another port, from Debian's tools for as long as that is so.
+/// Hides a cluster from Debian's tools while Holdfast has upgraded it, has stopped it, or runs it on another port.
 ///
-/// Those tools would list such a cluster as an old one, and `pg_dropcluster` would remove its data. Before an upgrade it
-/// is listed as online, because `pg_dump` and `apt autoremove` take the version from that list. Returns what has failed.
+/// Those tools would list such a cluster as unused, and `pg_dropcluster` would remove its data. Otherwise it is listed as
+/// online, because `pg_dump` and `apt autoremove` take the version from that list. `paths`: the data directories of the
+/// workloads on this host. Returns what has failed.
 #[must_use]
-pub fn update_listing() -> Vec<String> {
+pub fn update_listing(paths: &[PathBuf]) -> Vec<String> {
     let update = |cluster: Cluster| {
-        cluster.update_listing().and_then(|()| cluster.create_pid_file(Path::new(SOCKETS)))
+        let is_of_workload = paths.iter().any(|path| cluster.has_data(path));
+        cluster.update_listing(is_of_workload).and_then(|()| cluster.create_pid_file(Path::new(SOCKETS)))
     };
     Cluster::all_of_debian().filter_map(|cluster| Some(update(cluster).err()?.to_string())).collect()
 }
@@ -260,12 +264,15 @@ mod tests {
         fs::write(dir.join("start.conf"), DISABLED).unwrap();
         let is_listed = |version: &str| {
             fs::write(data.join("PG_VERSION"), version).unwrap();
-            Cluster::of_debian(dir.clone()).unwrap().update_listing().unwrap();
+            Cluster::of_debian(dir.clone()).unwrap().update_listing(false).unwrap();
             dir.join(MAIN_FILE).exists()
         };
         assert!(is_listed("18"), "Holdfast has never run this data");
         fs::write(data.join(GENERATION), "7").unwrap();
         assert_eq!(["15", "18", "18", "15"].map(is_listed), [true, false, false, true]);
+        Cluster::of_debian(dir.clone()).unwrap().update_listing(true).unwrap();
+        assert!(!dir.join(MAIN_FILE).exists(), "its workload is stopped");
+        assert!(is_listed("15"), "its workload is deleted");
         fs::write(data.join(LockFile::NAME), "0\n/data\n0\n5433\n").unwrap();
         assert!(!is_listed("15"), "it runs on another port");
     }

@@ -307,7 +307,10 @@ impl Engine for Postgresql {
             restored: self.restores.reached.clone(),
             archiving: self.archive_report(),
             upgrade: self.upgrade.report.clone(),
-            software: Some(self.software.known.clone()),
+            software: Some(cluster_core::ledger::ServerSoftware {
+                logins: self.config.checksum_of_logins(),
+                ..self.software.known.clone()
+            }),
             subnets: self.subnets.known.clone(),
         }
     }

@@ -41,6 +41,7 @@ fn look(host: &Host) -> Result<ServerSoftware, SessionError> {
         collation: process::output(host.command("/usr/bin/getconf").arg("GNU_LIBC_VERSION"))
             .unwrap_or_default(),
         missing_extensions: used.difference(&available).cloned().collect::<Vec<_>>().join(", "),
+        logins: None,
     })
 }
 

@@ -32,6 +32,12 @@ pub enum Caveat {
 }
 
 impl Caveat {
+    /// Whether the newest files of a source are only in the workload's data.
+    #[must_use]
+    pub const fn leaves_data(&self) -> bool {
+        matches!(self, Self::LeftBehind(_))
+    }
+
     /// `sources` has the directories in `data` by their destinations, which mustn't have been replaced yet.
     pub(super) async fn of_destinations(
         docker: &Docker,

@@ -1,18 +1,23 @@
 //! Takes on another version while the project runs: replaces the changed services, and goes back if they don't stay up.
 //!
-//! With `as_compose`, time alone never rolls an update back, because a new service may be migrating its data.
+//! With `as_compose`, time alone never rolls an update back, because a new service may be migrating its data. Nor is an
+//! update rolled back once its new code may have changed the data.
 
 use super::supervision::Supervision;
 use crate::{error::Error, output::say};
-use cluster_core::text::{Text, ToText as _, catalogue::compose};
+use cluster_core::text::{
+    Text, ToText as _,
+    catalogue::{compose, instances},
+};
 use holdfast_compose::{
     plan::Plan,
     supervisor::{Outcome, SETTLED_AFTER, Trial},
 };
 use std::{
     collections::BTreeSet,
+    path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 use tokio::task::JoinSet;
 
@@ -32,6 +37,8 @@ enum Stage {
     Trying {
         earlier: Arc<Plan>,
         since: Instant,
+        /// Before this time, no new container has run.
+        launched_at: SystemTime,
         trial: Trial,
     },
 }
@@ -53,12 +60,16 @@ impl Supervision {
                 Some(Ok(Err(error))) => self.finish_update(Err(error.to_text())),
                 Some(Err(panic)) => self.finish_update(Err(panic.to_string().into())),
             },
-            Stage::Trying { earlier, since, trial } => {
+            Stage::Trying { earlier, since, launched_at, trial } => {
+                let launched_at = *launched_at;
                 let (earlier, waited, trial) = (earlier.clone(), since.elapsed(), trial.clone());
                 match self.judge_update(&trial, waited) {
                     Outcome::Open => {}
                     Outcome::Kept => self.keep_update(&trial).await,
-                    Outcome::Failed(why) => return self.go_back(earlier, why).await,
+                    Outcome::Failed(why) => match self.migrated_path(&earlier, launched_at).await {
+                        None => return self.go_back(earlier, why).await,
+                        Some(path) => self.keep_failed_update(&why, &path),
+                    },
                 }
             }
         }
@@ -105,6 +116,26 @@ impl Supervision {
         self.finish_update(Ok(()));
     }
 
+    /// A service may also convert the data of another one, such as a database, so all of the project's data is searched.
+    async fn migrated_path(&self, earlier: &Plan, launched_at: SystemTime) -> Option<PathBuf> {
+        if !earlier.changes_code(&self.plan) {
+            return None;
+        }
+        let sources = self.plan.writable_sources();
+        let search = tokio::task::spawn_blocking(move || holdfast_mirror::first_change(sources, launched_at));
+        search.await.unwrap_or_else(|_| Some(self.provider.settings.data.clone()))
+    }
+
+    /// The failing services are reported, and the ledger doesn't take the version for a good one.
+    fn keep_failed_update(&mut self, why: &Text, changed: &Path) {
+        let (path, workload) = (changed.display().to_string(), &self.provider.settings.workload);
+        say(&format!("{why}; {}", instances::UPDATE_CHANGED_DATA.with(&[&path, workload])));
+        self.is_ready = false;
+        self.is_confirmed = false;
+        self.report();
+        self.finish_update(Ok(()));
+    }
+
     fn begin_update(&mut self) {
         let order = self.files().and_then(|files| files.update_order());
         if order.is_none() || order == self.update.order {
@@ -137,7 +168,8 @@ impl Supervision {
         if let Err(error) = self.switch_to(next, &changed).await {
             return self.go_back(earlier, error.to_text()).await;
         }
-        self.update.stage = Stage::Trying { earlier, since: Instant::now(), trial };
+        self.update.stage =
+            Stage::Trying { earlier, since: Instant::now(), launched_at: SystemTime::now(), trial };
         Ok(())
     }
 

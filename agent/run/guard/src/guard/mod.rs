@@ -274,6 +274,8 @@ struct Run<'a> {
     ended: Option<Cause>,
     /// What to tell people if the workload has put itself into the background.
     background: Option<Text>,
+    /// The time of a stop was over while processes were left.
+    is_stop_overdue: bool,
     /// When to check next whether any process is left.
     next_check: Option<Instant>,
     /// Set while the process tree is being killed: the reason.
@@ -304,6 +306,7 @@ impl<'a> Run<'a> {
             memory_kills: MemoryKills::default(),
             ended: None,
             background: None,
+            is_stop_overdue: false,
             next_check: None,
             ending: None,
             real_time: None,
@@ -341,7 +344,11 @@ impl<'a> Run<'a> {
                 // No process is left to kill. The guard must stay alive to record the end.
                 self.watch.disarm();
                 let exit = self.tree.exit().expect("every child was reaped, the workload among them");
-                let outcome = self.outcome(exit, cause);
+                // A start script may have exited at once, while its service had to be killed.
+                let was_killed =
+                    self.is_stop_overdue && cause == Cause::Stopped && self.tree.outside.is_none();
+                let outcome =
+                    self.outcome(if was_killed { Exit::Signal(libc::SIGKILL) } else { exit }, cause);
                 self.tree.clean_up();
                 self.output.finish();
                 let room = LAST_LINES - usize::from(self.background.is_some());

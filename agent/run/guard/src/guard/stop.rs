@@ -23,6 +23,7 @@ impl Run<'_> {
         }
         if self.ending.is_none() && self.stop.is_some_and(|kill_at| clock::now().boot >= kill_at) {
             self.explain_kill();
+            self.is_stop_overdue = true;
             self.ending = Some(self.ended.unwrap_or(Cause::Stopped));
         }
     }
@@ -83,8 +84,11 @@ impl Run<'_> {
                 member.signal(libc::SIGTERM);
             }
             continue_stopped(&members);
-            let kill_at = now + self.tree.limit_stop_of_others(self.signals.stop_timeout);
-            self.stop = Some(self.stop.map_or(kill_at, |before| before.min(kill_at)));
+            // A planned stop has a longer time than the usual one.
+            if self.stop.is_none() || self.tree.outside.is_some() {
+                let kill_at = now + self.tree.limit_stop_of_others(self.signals.stop_timeout);
+                self.stop = Some(self.stop.map_or(kill_at, |before| before.min(kill_at)));
+            }
         }
         self.ended = Some(cause);
     }

@@ -5,6 +5,7 @@
 
 mod content;
 mod findings;
+mod links;
 mod mount_table;
 pub mod mounted_databases;
 mod namespace;
@@ -14,7 +15,7 @@ mod search;
 
 use crate::thread;
 use cluster_core::{
-    ledger::{Concern, Ledger, WorkloadSpec},
+    ledger::{Concern, Feature, Ledger, WorkloadSpec},
     limits::clip,
     text::{Part, Text, catalogue::volumes},
 };
@@ -40,7 +41,7 @@ const FOLLOW_EVERY: Duration = Duration::from_secs(1);
 /// A longer path would displace the advice.
 const PATH_BYTES: usize = 512;
 
-/// Follows the workloads with data on this host until the agent exits.
+/// Follows the singletons and the workloads with data on this host until the agent exits.
 pub async fn watch(local: LocalNode) {
     let mut applied = local.applied.clone();
     let mut watched: BTreeMap<String, Sender<Service>> = BTreeMap::new();
@@ -50,6 +51,7 @@ pub async fn watch(local: LocalNode) {
             let services = local.read(|ledger| services(&local, ledger));
             for name in watched.keys().chain(reported.keys()).filter(|name| !services.contains_key(*name)) {
                 local.observations.set(name, Concern::UnreplicatedWrites, Vec::new());
+                local.observations.set(name, Concern::OnlyDatabase, Vec::new());
             }
             watched.retain(|name, _| services.contains_key(name));
             for (name, service) in services {
@@ -78,7 +80,8 @@ fn reported_files(local: &LocalNode, ledger: &Ledger) -> Option<BTreeMap<String,
         ledger.nodes.get(&local.identity.node).filter(|node| node.session == local.identity.session)?;
     let mut files: BTreeMap<String, Vec<PathBuf>> = BTreeMap::new();
     for (name, observations) in node.examination.iter().flat_map(|found| &found.observations) {
-        for observation in observations.iter().filter(|one| one.concern == Concern::UnreplicatedWrites) {
+        let is_ours = |concern| matches!(concern, Concern::UnreplicatedWrites | Concern::OnlyDatabase);
+        for observation in observations.iter().filter(|one| is_ours(one.concern)) {
             files.entry(name.clone()).or_default().extend(file_of(&observation.text));
         }
     }
@@ -91,7 +94,10 @@ fn services(local: &LocalNode, ledger: &Ledger) -> BTreeMap<String, Service> {
     for (name, _, placement) in ledger.placements_on(local.identity.node) {
         let Some(workload) = ledger.workloads.get(name) else { continue };
         let running = workload.spec_of(placement);
-        if running.data_directory().is_none() {
+        let has_undeclared_data = ledger.has(Feature::SafeDefaults)
+            && running.has_undeclared_data()
+            && workload.spec.has_undeclared_data();
+        if running.data_directory().is_none() && !has_undeclared_data {
             continue;
         }
         // The volume of a lender stays mounted while the lender is stopped.
@@ -101,12 +107,21 @@ fn services(local: &LocalNode, ledger: &Ledger) -> BTreeMap<String, Service> {
         if may_dump_its_data(&workload.spec) {
             continue;
         }
+        let uses_containers = running.driver.capabilities().uses_containers;
+        let follows_links = ledger.has(Feature::SafeDefaults) && !uses_containers;
         let service = services.entry(name.to_owned()).or_insert_with(|| Service {
             version: workload.version,
             healthy_instances: Vec::new(),
             healthy_since: UNIX_EPOCH,
-            uses_containers: running.driver.capabilities().uses_containers,
+            uses_containers,
+            has_undeclared_data,
+            needs_every_write: ledger.has(Feature::SafeDefaults) && running.storage.has_volume(),
             data_directories: Vec::new(),
+            linking_directories: running
+                .data_directories()
+                .filter(|_| follows_links)
+                .map(PathBuf::from)
+                .collect(),
             ignored: workload.spec.ignored_paths.clone(),
             ignored_on_host: ignored_sources(&workload.spec),
         });
@@ -152,8 +167,20 @@ async fn watch_service(local: LocalNode, name: String, mut changes: Receiver<Ser
             return;
         }
         scanner.findings.dismiss(|path| search::is_ignored(&service.ignored, path));
-        let texts = scanner.findings.reported().map(|path| describe(&service, path)).collect();
+        let redis = scanner.redis_without_log.iter().filter(|_| service.needs_every_write);
+        let texts = redis.map(|directory| volumes::REDIS_WITHOUT_LOG.with(&[&shown(directory)]));
+        let links = scanner.links.found.iter();
+        let texts =
+            texts.chain(links.map(|link| volumes::LINK_OUT_OF_DATA.with(&[&link.path, &link.target])));
+        let texts = texts.chain(scanner.findings.reported().map(|path| describe(&service, path))).collect();
         local.observations.set(&name, Concern::UnreplicatedWrites, texts);
+        // Without the wait for a second scan, because the service may be moved at any time.
+        let database = scanner.database.iter().filter(|_| service.has_undeclared_data);
+        local.observations.set(
+            &name,
+            Concern::OnlyDatabase,
+            database.map(|path| shown(path).into()).collect(),
+        );
         match timeout(pause, changes.changed()).await {
             Ok(Ok(())) => pace = Pace::default(),
             Ok(Err(_closed)) => return,
@@ -176,17 +203,26 @@ async fn scan(scanner: &mut Scanner, service: Service, data_dir: PathBuf) -> io:
 }
 
 fn describe(service: &Service, path: &Path) -> Text {
-    let template = if service.uses_containers {
+    let template = if service.has_undeclared_data {
+        volumes::UNDECLARED_FILE
+    } else if service.uses_containers {
         volumes::UNREPLICATED_CONTAINER_FILE
     } else {
         volumes::UNREPLICATED_FILE
     };
-    template.with(&[&clip(&path.to_string_lossy().replace(char::is_control, "?"), PATH_BYTES)])
+    template.with(&[&shown(path)])
+}
+
+fn shown(path: &Path) -> String {
+    clip(&path.to_string_lossy().replace(char::is_control, "?"), PATH_BYTES)
 }
 
 /// The value that `describe` has put into a text.
 fn file_of(text: &Text) -> Option<PathBuf> {
-    let Part::Template(_, values) = text.parts()? else { return None };
+    let names_file = !text.has(volumes::REDIS_WITHOUT_LOG) && !text.has(volumes::LINK_OUT_OF_DATA);
+    let Part::Template(_, values) = text.parts().filter(|_| names_file)? else {
+        return None;
+    };
     let Part::Literal(path) = values.first()? else { return None };
     Some(PathBuf::from(*path))
 }
@@ -202,7 +238,10 @@ mod tests {
             healthy_instances: Vec::new(),
             healthy_since: UNIX_EPOCH,
             uses_containers: true,
+            has_undeclared_data: false,
+            needs_every_write: false,
             data_directories: Vec::new(),
+            linking_directories: Vec::new(),
             ignored: Vec::new(),
             ignored_on_host: Vec::new(),
         };

@@ -17,6 +17,7 @@ use std::{
 const DESCRIPTORS_MAX: usize = 20_000;
 const STANDARD_STREAMS: [&str; 3] = ["0", "1", "2"];
 const START_TIME_FIELD: usize = 22;
+const REDIS_PROGRAMS: [&[u8]; 3] = [b"redis-server", b"valkey-server", b"keydb-server"];
 /// The state of a socket in `/proc/net/tcp`.
 const LISTENING: &str = "0A";
 
@@ -40,6 +41,8 @@ pub struct Namespace {
     pub open_files: BTreeSet<PathBuf>,
     /// The working directories other than `/`, each with the user of a process that works there.
     pub working_directories: BTreeSet<(PathBuf, u32)>,
+    /// Those of Redis and its forks, which keep their files there.
+    pub redis_directories: BTreeSet<PathBuf>,
     /// The other descriptors, such as `socket:[4711]`.
     pub sockets: BTreeSet<PathBuf>,
 }
@@ -85,6 +88,7 @@ impl Namespace {
             root,
             open_files: BTreeSet::new(),
             working_directories: BTreeSet::new(),
+            redis_directories: BTreeSet::new(),
             sockets: BTreeSet::new(),
         })
     }
@@ -97,6 +101,9 @@ impl Namespace {
         {
             let user = fs::metadata(format!("/proc/{pid}"))?.uid();
             self.working_directories.insert((Path::new("/").join(directory), user));
+            if REDIS_PROGRAMS.contains(&fs::read(format!("/proc/{pid}/comm"))?.trim_ascii_end()) {
+                self.redis_directories.insert(Path::new("/").join(directory));
+            }
         }
         for entry in fs::read_dir(format!("/proc/{pid}/fd"))?.flatten().take(*left) {
             *left -= 1;

@@ -2,6 +2,7 @@
 
 use super::{
     findings::Findings,
+    links::Links,
     mount_table::MountTable,
     namespace::{Namespace, Process},
     search::Search,
@@ -30,8 +31,14 @@ pub struct Service {
     /// When the last of them became healthy.
     pub healthy_since: SystemTime,
     pub uses_containers: bool,
+    /// As in `WorkloadSpec`.
+    pub has_undeclared_data: bool,
+    /// Its volume promises that a failover loses no write.
+    pub needs_every_write: bool,
     /// Its own, and those of the other workloads on this host.
     pub data_directories: Vec<PathBuf>,
+    /// The directories whose symbolic links are followed. A container resolves its links in its own files.
+    pub linking_directories: Vec<PathBuf>,
     pub ignored: Vec<String>,
     /// The entries of `ignored` that may be paths of the host, although the service runs in containers.
     pub ignored_on_host: Vec<String>,
@@ -48,12 +55,23 @@ struct Run {
 #[derive(Clone)]
 pub struct Scanner {
     pub findings: Findings,
+    /// A database among the files of the last scan.
+    pub database: Option<PathBuf>,
+    /// See `Search::redis_without_log`.
+    pub redis_without_log: Option<PathBuf>,
+    pub links: Links,
     runs: BTreeMap<Process, Run>,
 }
 
 impl Scanner {
     pub fn new(findings: Findings) -> Self {
-        Self { findings, runs: BTreeMap::new() }
+        Self {
+            findings,
+            database: None,
+            redis_without_log: None,
+            links: Links::default(),
+            runs: BTreeMap::new(),
+        }
     }
 
     pub fn awaits_start(&self) -> bool {
@@ -87,6 +105,12 @@ impl Scanner {
         let covered: Vec<_> =
             directories.iter().flat_map(|path| host.locate_tree(&mounts::resolve(path))).collect();
 
+        self.links.update(&service.linking_directories, |target| {
+            host.locate(target).is_some_and(|found| !covered.iter().any(|place| place.contains(&found)))
+        });
+
+        self.database = None;
+        self.redis_without_log = None;
         let is_first_scan = self.runs.is_empty();
         self.runs.retain(|process, _| namespaces.iter().any(|namespace| namespace.oldest == *process));
         for namespace in &namespaces {
@@ -117,6 +141,10 @@ impl Scanner {
                     found.insert(path.clone());
                 }
             }
+            self.database =
+                self.database.take().or_else(|| found.iter().find(|path| search.is_database(path)).cloned());
+            self.redis_without_log =
+                self.redis_without_log.take().or_else(|| search.redis_without_log().cloned());
             run.found = found;
         }
         let mut found: BTreeSet<PathBuf> = self.runs.values().flat_map(|run| &run.found).cloned().collect();

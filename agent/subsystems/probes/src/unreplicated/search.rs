@@ -133,6 +133,26 @@ impl Search<'_> {
         is_in_use && self.remains(path, UNIX_EPOCH)
     }
 
+    /// A directory that moves, in which a Redis has no append-only file open. That Redis has its last writes only in memory.
+    pub fn redis_without_log(&self) -> Option<&PathBuf> {
+        let moves = |directory: &Path| {
+            let is_covered = |found: Location| self.covered.iter().any(|place| place.contains(&found));
+            !is_ignored(self.ignored, directory)
+                && self.namespace.mounts.locate(directory).is_some_and(is_covered)
+        };
+        let has_log = |directory: &Path| {
+            self.namespace.open_files.iter().any(|file| {
+                file.starts_with(directory) && file.extension().is_some_and(|extension| extension == "aof")
+            })
+        };
+        let mut directories = self.namespace.redis_directories.iter().filter(|_| self.settled_at.is_some());
+        directories.find(|directory| moves(directory) && !has_log(directory))
+    }
+
+    pub fn is_database(&self, path: &Path) -> bool {
+        self.content_of(path) == Content::Database
+    }
+
     fn stays_on_host(&self, path: &Path) -> bool {
         let is_uncovered = |file: Location| !self.covered.iter().any(|place| place.contains(&file));
         !is_ignored(self.ignored, path) && self.namespace.mounts.locate(path).is_some_and(is_uncovered)
@@ -245,6 +265,7 @@ mod tests {
             root: root.path().to_owned(),
             open_files: ["/data/app.db", "/data/app.db-wal", "/app/of-image.db"].map(PathBuf::from).into(),
             working_directories: BTreeSet::new(),
+            redis_directories: BTreeSet::new(),
             sockets: BTreeSet::new(),
         };
         for (path, written) in [
@@ -301,6 +322,7 @@ mod tests {
             root: root.to_owned(),
             open_files: BTreeSet::new(),
             working_directories: BTreeSet::new(),
+            redis_directories: BTreeSet::new(),
             sockets: BTreeSet::new(),
         };
         for &(path, content, written) in files {

@@ -10,6 +10,7 @@ use crate::{
     plan::{Member, Scene},
     sandbox,
 };
+use cluster_core::text::redaction::check_without_credentials;
 use cluster_core::{
     ids::{BootId, InstanceId},
     instance::Outcome,
@@ -305,7 +306,7 @@ impl Instance<'_> {
             let Some(result) = self.checked.get(&check) else {
                 return Condition::Starting(rehearsals::STILL_STARTING.text());
             };
-            let why = || rehearsals::CHECK_FAILS.with(&[&check, &result.output]);
+            let why = || rehearsals::CHECK_FAILS.with(&[&check_without_credentials(&check), &result.output]);
             if !result.passing {
                 return if result.starting { Condition::Starting(why()) } else { Condition::Failed(why()) };
             }

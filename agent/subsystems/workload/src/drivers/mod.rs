@@ -184,8 +184,8 @@ pub fn complete(
             Some(Restoring::Keep) => ("keep", None),
             Some(Restoring::Snapshot(id)) => ("restore", Some(id.as_str())),
         };
-        prepare.push(data_step("restore", command, snapshot, &data, spec, host));
-        let save = data_step("backup", "last-backup", None, &data, spec, host);
+        prepare.push(data_step("restore", command, snapshot, &data, host));
+        let save = data_step("backup", "last-backup", None, &data, host);
         // A volume moves without a snapshot.
         if !spec.storage.has_volume() {
             // The workload must be stopped for a last snapshot, and after a crash it would replace a good one.
@@ -252,33 +252,15 @@ fn data_step(
     command: &str,
     snapshot: Option<&str>,
     settings: &holdfast_backup::Settings,
-    spec: &WorkloadSpec,
     host: &DriverHost,
 ) -> Step {
     let mut request = serde_json::to_value(settings).expect("texts and numbers become JSON");
     request["snapshot"] = snapshot.into();
     Step {
         env: [(holdfast_backup::VARIABLE.to_owned(), request.to_string())].into(),
-        inherit: store_variables(spec),
+        inherit: settings.variables(),
         ..own_step(name, &["data", command], &host.exe)
     }
-}
-
-/// The variables of the agent's environment that reading and writing snapshots needs.
-#[must_use]
-pub fn store_variables(spec: &WorkloadSpec) -> Vec<String> {
-    backup_variables(spec.storage.backup().and_then(|backup| backup.password.as_ref()))
-}
-
-/// As [`store_variables`], for backups with this password.
-#[must_use]
-pub fn backup_variables(password: Option<&cluster_core::ledger::Secret>) -> Vec<String> {
-    let password = password.and_then(|secret| match secret {
-        cluster_core::ledger::Secret::Env(name) => Some(name.clone()),
-        cluster_core::ledger::Secret::File(_) | cluster_core::ledger::Secret::Cluster(_) => None,
-    });
-    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    names.filter(|name| holdfast_backup::is_store_variable(name)).chain(password).collect()
 }
 
 /// The file that tells a guard whether and where to write the last snapshot. See `Settings::stop_file`.

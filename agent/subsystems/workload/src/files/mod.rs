@@ -2,6 +2,7 @@
 
 mod candidates;
 mod command;
+mod deleted;
 mod key_pairs;
 mod reload;
 pub mod watch;

@@ -7,6 +7,7 @@ use crate::{
     exec_check::{ExecCheck, Target},
     probe::CheckProber,
 };
+use cluster_core::text::redaction::check_without_credentials;
 use cluster_core::{
     host::Reloaded,
     ledger::{CheckSpec, Probe, ReloadSpec, Secret, StopSignal, WorkloadSpec},
@@ -273,7 +274,8 @@ impl Reloading {
             while let Err(why) = self.probe(check).await {
                 self.main_process()?;
                 if began.elapsed() >= patience {
-                    return Err(records::CHECK_FAILED.with(&[&check.probe.to_string(), &why]));
+                    return Err(records::CHECK_FAILED
+                        .with(&[&check_without_credentials(&check.probe.to_string()), &why]));
                 }
                 sleep(TAKES_EFFECT_WITHIN).await;
             }

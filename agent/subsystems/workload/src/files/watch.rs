@@ -67,6 +67,7 @@ pub async fn run(local: LocalNode, store: Arc<Store>, secrets: watch::Receiver<A
     let mut inspected: BTreeMap<String, Situation> = BTreeMap::new();
     let mut names: BTreeSet<String> = BTreeSet::new();
     loop {
+        super::deleted::remove_secrets(&local, &store).await;
         names.extend(store.workloads());
         let expectations = local.read(|ledger| expectations(ledger, &local, names));
         names = expectations.iter().map(|expected| expected.spec.name.clone()).collect();

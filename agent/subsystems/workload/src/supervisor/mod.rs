@@ -227,12 +227,6 @@ impl Supervisor {
         })
     }
 
-    /// The time-out of the last `set_stop`.
-    #[must_use]
-    pub fn stop_timeout(&self, instance: InstanceId) -> Option<Duration> {
-        self.lock().get(&instance)?.orders.borrow().default_timeout
-    }
-
     /// The state of the instance's guard at the start of the workload. It is known before `GuardEvent::Started` comes.
     #[must_use]
     pub fn started(&self, instance: InstanceId) -> Option<Arc<State>> {

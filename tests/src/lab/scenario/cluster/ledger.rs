@@ -37,12 +37,23 @@ fn found_again(lab: &mut Lab, by_file: bool) -> Result<Run, LabError> {
     let failures = lose_host(lab, &workloads)?;
     let (file, store) = (lab.directory().join("lab.ledger"), lab.directory().join("store"));
     let (file, store) = (file.to_string_lossy().into_owned(), store.to_string_lossy().into_owned());
+    let password = lab.directory().join("password").to_string_lossy().into_owned();
     let restore = if by_file {
         lab.ask(0, &["raft", "snapshot", "save", &file])?;
         vec!["raft", "snapshot", "restore", &file]
     } else {
-        back_up(lab, &store)?;
-        vec!["raft", "snapshot", "restore", "--from", &store, "--cluster", "lab"]
+        back_up(lab, &store, &password)?;
+        vec![
+            "raft",
+            "snapshot",
+            "restore",
+            "--from",
+            &store,
+            "--cluster",
+            "lab",
+            "--password-file",
+            &password,
+        ]
     };
     let confirmed: Vec<&str> = restore.iter().copied().chain(["--yes"]).collect();
     let refused = lab.cli(0, &confirmed)?;
@@ -105,9 +116,12 @@ fn lose_host(lab: &mut Lab, workloads: &[String]) -> Result<Vec<Failure>, LabErr
     lab.failures(asked).map_err(LabError::Failed)
 }
 
-/// Sets up regular backups, and waits for the first one.
-fn back_up(lab: &Lab, store: &str) -> Result<(), LabError> {
+/// Sets up regular backups, and waits for the first one. The file `password` gets the operator's copy of their password.
+fn back_up(lab: &Lab, store: &str, password: &str) -> Result<(), LabError> {
     std::fs::create_dir(Path::new(store)).map_err(LabError::io("make a store"))?;
+    lab.ask(0, &["secret", "set", "backup-password", "--generate"])?;
+    let value = lab.ask(0, &["secret", "get", "backup-password"])?;
+    std::fs::write(password, value).map_err(LabError::io("keep the password"))?;
     lab.ask(0, &["raft", "snapshot", "schedule", "--to", store, "--every", "1h"])?;
     wait_until("a backup of the ledger", SETTLES, || {
         let list = lab.ask(0, &["raft", "snapshot", "list", "--json"]).map_err(|error| error.to_string())?;

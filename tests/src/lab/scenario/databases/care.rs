@@ -171,7 +171,9 @@ fn promote_by_hand(lab: &Lab) -> Result<Run, LabError> {
 fn restore(lab: &Lab) -> Result<Run, LabError> {
     let (mut run, store) = (Run::new("back up and restore"), lab.directory().join("store"));
     fs::create_dir(&store).map_err(LabError::io("make a store"))?;
-    lab.apply_database(&format!("{FROM}settings.max_connections = 90\nbackup.to = {store:?}"))?;
+    lab.apply_database(&format!(
+        "{FROM}settings.max_connections = 90\nbackup = {{ to = {store:?}, password = 'none' }}"
+    ))?;
     let roles = lab.until_whole()?;
     lab.ask(0, &["backup", "now", "db"])?;
     let listed = lab.ask(0, &["backup", "list", "db"])?;

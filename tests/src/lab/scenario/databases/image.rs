@@ -30,7 +30,9 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
             host.set_variable("DOCKER_HOST", &format!("unix://{}", engine.socket().display()));
         }
         lab.found()?;
-        lab.apply_database(&format!("image = \"lab/postgres:1\"\nbackup.to = {store:?}"))?;
+        lab.apply_database(&format!(
+            "image = \"lab/postgres:1\"\nbackup = {{ to = {store:?}, password = 'none' }}"
+        ))?;
         let mut story = || {
             let client = lab.open_database()?;
             lab.ask(0, &["backup", "now", "db"])?;

@@ -83,7 +83,9 @@ fn adopt(lab: &Lab) -> Result<Run, LabError> {
     let mut run = Run::new("adopt");
     let (password, store) = (lab.directory().join("password"), lab.directory().join("store"));
     fs::create_dir(&store).map_err(LabError::io("make a store"))?;
-    lab.apply_database(&format!("{FROM}users.locked.password.file = {password:?}\nbackup.to = {store:?}"))?;
+    lab.apply_database(&format!(
+        "{FROM}users.locked.password.file = {password:?}\nbackup = {{ to = {store:?}, password = 'none' }}"
+    ))?;
     let roles = lab.until_whole()?;
     expect(lab, roles.primary, "select text from baskets", "kept", &mut run)?;
     expect(lab, roles.other, "show work_mem", "24MB", &mut run)?;

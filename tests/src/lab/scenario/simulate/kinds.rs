@@ -89,17 +89,25 @@ fn services(lab: &Lab) -> Result<(), LabError> {
 }
 
 fn once(lab: &Lab) -> Result<(), LabError> {
-    start(lab, &[("main", &format!("kind = 'once'\n{MOVE_AFTER}"))])
+    start(lab, &[("main", &format!("kind = 'once'\nrecovery.restart.attempts = 3\n{MOVE_AFTER}"))])
 }
 
 fn cron(lab: &Lab) -> Result<(), LabError> {
-    start(lab, &[("main", &format!("kind = 'cron'\nschedule = '* * * * *'\n{MOVE_AFTER}"))])
+    start(
+        lab,
+        &[(
+            "main",
+            &format!("kind = 'cron'\nrecovery.restart.attempts = 3\nschedule = '* * * * *'\n{MOVE_AFTER}"),
+        )],
+    )
 }
 
 fn snapshots(lab: &Lab) -> Result<(), LabError> {
     let (path, to) = (lab.disk().join("main"), lab.directory().join("backups"));
     fs::create_dir_all(&to).map_err(LabError::io("create a backup repository"))?;
-    let keys = format!("{MOVE_AFTER}\ndata.path = {path:?}\ndata.backup = {{ every = '1h', to = {to:?} }}");
+    let keys = format!(
+        "{MOVE_AFTER}\ndata.path = {path:?}\ndata.backup = {{ every = '1h', to = {to:?}, password = 'none' }}\ndata.may_lose = '2h'"
+    );
     start(lab, &[("main", &keys)])?;
     let host = lab.number(&host_of_main(&lab.until_healthy(SETTLES)?))?;
     fs::write(lab.disk_of(host).join("main/rows"), "1").map_err(LabError::io("write data"))?;

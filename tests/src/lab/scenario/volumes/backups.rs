@@ -11,6 +11,8 @@ use std::{fs, path::Path};
 
 const SERVICE: Service = Service { kinds: &["pair", "sqlite"] };
 
+const PASSWORD: &str = cluster_core::ledger::BACKUP_PASSWORD;
+
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
     in_empty_lab(of(3).on_disk().without_tls(), |lab| {
         lab.give_disks()?;
@@ -18,6 +20,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
         let store = lab.directory().join("store");
         fs::create_dir(&store).map_err(LabError::io("create the repository"))?;
         let backup = format!("backup = {{ to = {store:?}, every = \"1h\" }}");
+        lab.ask(0, &["secret", "set", PASSWORD, "--generate"])?;
         SERVICE.apply(lab, &format!("copies = 2, size = \"128MiB\", {backup}"))?;
         await_whole(lab, 2)?;
         for number in 0..count {
@@ -37,12 +40,18 @@ fn back_up(lab: &Lab, repository: &Path, restored: &Path) -> Result<Run, LabErro
     let (pairs, rows) = (confirmed("pair")?, confirmed("sqlite")?);
     lab.ask(0, &["backup", "now", NAME])?;
     let (from, to) = (format!("--repo={}", repository.display()), format!("--target={}", restored.display()));
-    tool(
-        &["env", "RESTIC_PASSWORD=holdfast", "restic", "--no-cache", &from, "restore", "latest", &to],
-        None,
-    )?;
+    // The repository changes together with its password.
+    let former = lab.ask(0, &["secret", "get", PASSWORD])?;
+    lab.ask(1, &["secret", "set", PASSWORD, "--generate", "--force"])?;
+    let restore = |password: &str| {
+        let variable = format!("RESTIC_PASSWORD={}", password.trim_end());
+        tool(&["env", &variable, "restic", "--no-cache", &from, "restore", "latest", &to], None)
+    };
+    let is_former_refused = restore(&former).is_err();
+    restore(&lab.ask(0, &["secret", "get", PASSWORD])?)?;
 
     let (data, mut run) = (restored.join(NAME), Run::new("a snapshot is of one moment"));
+    run.check(is_former_refused, || "the former password still opens the repository".to_owned());
     let number = |name: &str| fs::read_to_string(data.join(name)).ok()?.parse::<u64>().ok();
     let (first, last) = (number("a"), number("z"));
     let is_pair =

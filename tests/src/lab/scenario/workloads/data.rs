@@ -52,7 +52,7 @@ fn apply(lab: &Lab, move_after: &str) -> Result<(), LabError> {
     let text = format!(
         "[workload.journal]\nexec.command = [\"/bin/sh\", \"-c\", \"{script}\"]\n\
          recovery.move_after = \"{move_after}\"\n\
-         [workload.journal.data]\npath = \"{data}\"\nbackup = {{ every = \"1h\", to = \"{store}\" }}\n"
+         [workload.journal.data]\npath = \"{data}\"\nbackup = {{ every = \"1h\", to = \"{store}\", password = 'none' }}\nmay_lose = '2h'\n"
     );
     lab.apply(0, "journal.toml", &text)?;
     lab.until(0, "the journal to run", SETTLES, |status| status.running("journal").is_some()).map(drop)

@@ -137,7 +137,7 @@ fn corrupt_data(lab: &mut Lab) -> Result<Run, LabError> {
     let text = format!(
         "[workload.books]\nexec.command = [\"/bin/sh\", \"-c\", \"{script}\"]\n{RESTARTS}\
          recovery.then = [\"restore\", \"migrate\"]\nrecovery.move_after = \"0s\"\n\
-         [workload.books.data]\npath = \"{data}\"\nbackup = {{ every = \"1h\", to = \"{backup}\" }}\n"
+         [workload.books.data]\npath = \"{data}\"\nbackup = {{ every = \"1h\", to = \"{backup}\", password = 'none' }}\nmay_lose = '2h'\n"
     );
     lab.apply(0, "books.toml", &text)?;
     let (host, pid) = running(lab, "books")?;

@@ -65,7 +65,7 @@ fn apply(lab: &Lab, name: &str, to: &str) -> Result<(), LabError> {
     let path = lab.directory().join(name);
     let text = format!(
         "[workload.{name}]\nexec.command = [\"/bin/sleep\", \"1000\"]\n\
-         [workload.{name}.data]\npath = {path:?}\nbackup = {{ every = \"1h\", to = {to:?} }}\n"
+         [workload.{name}.data]\npath = {path:?}\nbackup = {{ every = \"1h\", to = {to:?}, password = 'none' }}\nmay_lose = '2h'\n"
     );
     lab.apply(0, "workload.toml", &text)
 }

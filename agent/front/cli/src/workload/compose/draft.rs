@@ -177,6 +177,11 @@ impl Draft {
         let site = adoption::Site::find(client, from, &self.request, name, earlier.is_none()).await?;
         self.request.name = Some(site.project.clone());
         let config = self.request.read(&program).await.map_err(invalid)?;
+        let shell = std::env::vars_os()
+            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+        holdfast_compose::shell::check(&self.request, &program, &config, shell.collect())
+            .await
+            .map_err(invalid)?;
         let data_node = stored.as_ref().and_then(|stored| stored.data_node());
         let mut options = self.options(args, earlier.as_ref(), &site);
         let mut outside = Outside::default();

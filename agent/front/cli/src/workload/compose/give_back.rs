@@ -105,6 +105,12 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
             clean(&error.to_string())
         ))
     })?;
+    if give_back.caveats.iter().any(|caveat| caveat.leaves_data()) {
+        return Err(CliError::Failed(format!(
+            "Docker Compose runs the project now, but some of its data wasn't given back. Follow the warnings above \
+             before you delete {shown}"
+        )));
+    }
     session.acted(
         PlanAction::Update,
         &format!("Docker Compose runs the project on {} now, without the workload's address. Remove the stopped workload with: holdfast workload delete {shown}", or_dash(&node)),

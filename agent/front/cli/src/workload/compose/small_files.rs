@@ -21,7 +21,7 @@ pub fn check(
         let Some((old, new)) = earlier.files.get(path).zip(translation.project.files.get(path)) else {
             continue;
         };
-        if old.content == new.content || !earlier.writes(path) {
+        if old.content.is_same_as(&new.content) || !earlier.writes(path) {
             continue;
         }
         let live = Path::new(data_path).join(path);

@@ -93,7 +93,8 @@ impl NewSecret {
 /// Deletes the secrets of versions that the ledger has forgotten. What fails is left for the next time.
 pub async fn delete_unused(client: &CliClient) {
     for secret in crate::secret::all(client).await.unwrap_or_default().into_iter().filter(is_left_over) {
-        let _in_use_again = client.delete_secret(DeleteSecretRequest { name: secret.name }).await;
+        let _in_use_again =
+            client.delete_secret(DeleteSecretRequest { name: secret.name, force: false }).await;
     }
 }
 

@@ -39,6 +39,11 @@ pub async fn run(session: &Session, args: GenerateArgs) -> Result<u8, CliError> 
     }
     let names: Vec<String> =
         args.units.iter().map(|unit| holdfast_config::workload::full_unit_name(unit)).collect();
+    if let Some(why) =
+        names.iter().find_map(|unit| cluster_core::driver::systemd::why_needed_everywhere(unit))
+    {
+        return Err(CliError::Failed(why.into()));
+    }
     let survey = survey(&names).await.map_err(|error| CliError::Failed(error.to_string()))?;
     let cluster = cluster::ask(session, &survey.packages).await;
 

@@ -224,6 +224,13 @@ impl Config {
         Ok(update)
     }
 
+    /// Of the administrator's login rules that are in use. `None` before they were read.
+    pub fn checksum_of_logins(&self) -> Option<u32> {
+        let Choice { logins, user_maps, .. } = &self.in_use;
+        let [a, b, c, d, ..] = hmac_sha256::Hash::hash(format!("{logins}\0{user_maps}").as_bytes());
+        (!logins.is_empty()).then_some(u32::from_be_bytes([a, b, c, d]))
+    }
+
     pub const fn tls(&self) -> ServerTls {
         self.tls
     }

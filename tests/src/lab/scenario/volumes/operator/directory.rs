@@ -176,7 +176,10 @@ fn restore_snapshot(desk: &mut Desk<'_>) -> Result<(), LabError> {
     let (name, repository) =
         (desk.name.clone(), desk.lab.directory().join(format!("backups-{}", boot_time_ns())));
     fs::create_dir(&repository).map_err(LabError::io("create a repository"))?;
-    let file = write_file(desk, Some(&format!(", backup = {{ every = \"1h\", to = {repository:?} }}")))?;
+    let file = write_file(
+        desk,
+        Some(&format!(", backup = {{ every = \"1h\", to = {repository:?}, password = 'none' }}")),
+    )?;
     desk.run(&["workload", "apply", &file, "--wait"])?;
     desk.await_service()?;
     order(desk, "pause", "paused")?;

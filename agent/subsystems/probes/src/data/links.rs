@@ -19,5 +19,8 @@ pub(crate) fn problems_of(spec: &WorkloadSpec) -> Vec<Problem> {
         ),
         certain: false,
     };
-    holdfast_backup::links_out_of(Path::new(directory), SEARCH_FOR).into_iter().map(problem).collect()
+    holdfast_backup::links_out_of(Path::new(directory), SEARCH_FOR, |_| true)
+        .into_iter()
+        .map(problem)
+        .collect()
 }

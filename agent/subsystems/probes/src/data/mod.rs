@@ -1,0 +1,4 @@
+//! Examines the data directories of workloads.
+
+pub mod links;
+pub mod migrations;
