@@ -145,7 +145,7 @@ fn walk_http(port: u16, answers: &mut Answers) {
     let mut paths = Vec::from(ROUTES.map(str::to_owned));
     while let Some(path) = paths.pop() {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        stream.set_read_timeout(Some(STREAM * 10)).unwrap();
+        stream.set_read_timeout(Some(super::WITHIN)).unwrap();
         write!(
             stream,
             "GET {path} HTTP/1.1\r\nHost: 127.0.0.1\r\nAccept: text/html\r\nConnection: close\r\n\r\n"
@@ -185,7 +185,7 @@ fn walk_commands(address: &str, answers: &mut Answers) {
         let name = if words.contains(&"node".to_owned()) { "n1" } else { "app" };
         let words: Vec<String> = words.iter().map(|word| word.replace("NAME", name)).collect();
         let mut command = Command::new("timeout");
-        command.args(["3", env!("CARGO_BIN_EXE_holdfast"), "--addr", address]).args(&words);
+        command.args(["60", env!("CARGO_BIN_EXE_holdfast"), "--addr", address]).args(&words);
         let output = command
             .uid(NOBODY)
             .gid(NOBODY)

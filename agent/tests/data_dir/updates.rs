@@ -90,3 +90,14 @@ fn a_running_service_gets_backups_and_their_password_outlasts_it() {
     host.ask(&["secret", "set", "backup-password", "--generate", "--force"]);
     assert_eq!(host.ask(&["secret", "get", "backup-password.former-2"]), password);
 }
+
+#[test]
+fn an_update_is_not_healthy_while_the_former_process_stops_and_its_kill_is_reported() {
+    let mut host = Host::first("");
+    let stubborn = "exec.command = ['/bin/sh', '-c', 'trap : TERM; while [ -d DIR ]; do sleep 0.2; done']";
+    apply(&host, &format!("{stubborn}\nrecovery.stop_timeout = '8s'"));
+    host.until("the first version", |host| history(host).contains("\"current\""));
+    apply(&host, "exec.command = ['/bin/false']");
+    host.until("the rollback", |host| history(host).contains("rolled_back"));
+    assert!(host.ask(&["events"]).contains("killed"), "{}", host.ask(&["events"]));
+}

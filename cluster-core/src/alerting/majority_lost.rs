@@ -76,7 +76,7 @@ impl MajorityLost {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ledger::{AlertingConfig, Body, Route, tests::Script};
+    use crate::ledger::{AlertingConfig, Body, Route, Settings, tests::Script};
 
     #[test]
     fn the_routes_choose_the_channels() {
@@ -90,7 +90,9 @@ mod tests {
             routes: vec![route("severity == 'warning'", "chat"), route("severity == 'critical'", "pager")],
             ..AlertingConfig::default()
         };
-        let mut script = Script::with(&["n1", "n2"]);
+        let mut script = Script::new();
+        let settings = Settings { voters: 3, ..Settings::default() };
+        script.ok(Body::Founded { cluster: crate::ids::ClusterId(1), name: "shop".to_owned(), settings });
         script.ok(Body::AlertingApplied { config: Box::new(config), link_key: None });
         let of = |node| MajorityLost::of(&script.ledger, node, WallTime(1), WallTime(2)).unwrap();
         assert_eq!(Vec::from_iter(of("n1").channels.keys()), ["pager"]);

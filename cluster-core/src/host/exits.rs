@@ -62,8 +62,11 @@ impl Host {
         let confirmed = left.is_none();
         let ending =
             Ending { last_words, at, left, was_killed_at_stop: self.is_kill_at_stop(&key, &outcome) };
-        if ending.was_killed_at_stop && Feature::SafeDefaults.is_in(self.rules.level) {
-            self.report_of(turn, id, Report::KilledAtStop);
+        if ending.was_killed_at_stop
+            && Feature::SafeDefaults.is_in(self.rules.level)
+            && let Some(live) = self.live_placement(&key)
+        {
+            self.report(turn, &key, live.generation, id, Report::KilledAtStop);
         }
         self.step_slot_with(turn, &key, SlotEvent::GuardEnded { instance: id, outcome, confirmed }, &ending);
     }

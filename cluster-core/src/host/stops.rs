@@ -5,7 +5,12 @@ use super::{
     desired::instances_here,
     instance::{Origin, State},
 };
-use crate::{ids::InstanceId, instance::Event as SlotEvent, ledger::Ledger, text::catalogue::starts};
+use crate::{
+    ids::InstanceId,
+    instance::Event as SlotEvent,
+    ledger::{Ledger, Report},
+    text::catalogue::starts,
+};
 use core::time::Duration;
 
 /// How long a stop waits for those of the workloads that start after it.
@@ -102,6 +107,7 @@ impl Host {
             }
             State::Launched | State::Running { .. } | State::Draining { .. } => {
                 instance.enter(State::Stopping { process: instance.process() });
+                self.report_restart(turn, id);
             }
             State::Stopping { .. } | State::Unproven { .. } => {}
         }
@@ -118,6 +124,19 @@ impl Host {
             })
         });
         turn.emit(Effect::Stop { instance: id, timeout, last_snapshot: self.last_snapshot(id) });
+    }
+
+    /// The ledger has the new version for an instance that restarts in place. While the former process is stopping, that
+    /// version must not look healthy.
+    fn report_restart(&self, turn: &mut Turn<'_>, id: InstanceId) {
+        if let Some(key) = self.key_of(id)
+            && let Some(live) = self.live_placement(key)
+            && let Some(next) = self.wanted.get(key).and_then(|wanted| wanted.placement)
+            && next.generation == live.generation
+            && next.version != live.version
+        {
+            self.report(turn, key, live.generation, id, Report::Starting);
+        }
     }
 
     fn last_snapshot(&self, id: InstanceId) -> LastSnapshot {

@@ -64,7 +64,7 @@ pub use compose::state::*;
 pub(crate) use compose::validate_spec::check as check_project;
 pub use data::{
     backup_spec::{BACKUP_PASSWORD, BackupSpec, KEEP_LAST, KeepLonger},
-    directory::HomeDirectory,
+    directory::{HomeDirectory, LeftDatabase},
     passwords::{BackupOf, BackupRepository, PasswordChange, RepositoryPassword},
     place::{DataPlace, Wait},
     state::*,

@@ -248,7 +248,9 @@ impl Workload {
     pub fn may_migrate_data(&self) -> bool {
         let has_directory = self.spec.storage.postgresql().is_none() && self.spec.data_directory().is_some();
         let can_roll_back = self.update.is_some() && self.good_version != 0 && self.spec.update.rollback;
-        has_directory && can_roll_back && self.spec_at(self.good_version).changes_code(&self.spec)
+        (has_directory || self.observed_database().is_some())
+            && can_roll_back
+            && self.spec_at(self.good_version).changes_code(&self.spec)
     }
 
     /// The checks that the present change has added for an instance that runs on. The change is taken back if one of them

@@ -148,7 +148,7 @@ pub struct Ledger {
     pub expects_failover: bool,
     /// Where deleted singletons have left the databases that they were seen to write, by workload. From feature level 6 on.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub left_databases: BTreeMap<String, super::HomeDirectory>,
+    pub left_databases: BTreeMap<String, super::LeftDatabase>,
 }
 
 /// One use of `raft recover`, for nodes that come back with the cluster id from before it.

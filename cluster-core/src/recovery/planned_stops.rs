@@ -150,6 +150,10 @@ pub fn stays(choices: &Choices<'_, '_>, workload: &Workload, index: u32) -> bool
     let path = |data: Option<&DataSpec>| data.map(|data| data.path.clone());
     let is_eligible =
         ledger.nodes.get(&placement.node).is_some_and(|node| !node.scheduling.is_drained() && !node.stops);
+    if !is_eligible && !workload.is_outdated(placement) {
+        // Its data may keep it here, and a restart on this node wouldn't help the drain.
+        return false;
+    }
     let next = choices.next(workload, index);
     // An instance without snapshots can't write one, so the first snapshot follows its restart.
     let present = path(workload.spec_of(placement).storage.snapshots());

@@ -44,7 +44,7 @@ def measure(page, path):
     check(wide <= screen, f"{path} is {wide} pixels wide on a screen of {screen}")
 
 
-browser_path, link = sys.argv[1:]
+browser_path, link, token = sys.argv[1:]
 base = re.match(r"https?://[^/]+", link).group()
 with sync_playwright() as playwright:
     browser = playwright.chromium.launch(executable_path=browser_path, args=QUIET, chromium_sandbox=False)
@@ -111,7 +111,7 @@ with sync_playwright() as playwright:
     alerts = [{"labels": {"alertname": word, "severity": "critical", "instance": f"{word}{n}", word: word * 3},
                "annotations": {"summary": word * 3, "description": f"- /{word * 3}", "runbook_url": word * 3}}
               for n in range(2)]
-    answer = context.request.post(base + "/api/v2/alerts", data=alerts)
+    answer = context.request.post(base + "/api/v2/alerts", data=alerts, headers={"Authorization": f"Bearer {token}"})
     check(answer.ok, f"the alerts are refused: {answer.text()}")
     page.goto(f"{base}/silences?matchers=a%3D{word * 3}&comment={word * 3}")
     page.click("form.fields button")

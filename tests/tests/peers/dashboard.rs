@@ -34,10 +34,12 @@ pub fn follows_a_failure() -> Result<(), Failed> {
     let shown_by = (victim + 1) % 3;
     let link = lab.ask(shown_by, &["web", "login"])?;
     let link = link.lines().next().unwrap_or_default();
+    let token = lab.ask(shown_by, &["token", "create", "--role", "viewer"])?;
     let namespace = lab.net().namespace(shown_by);
     let mut script = Command::new("nsenter");
     script.arg(format!("--net={}", namespace.display())).arg(python).arg(browser::script());
-    let mut script = script.arg(browser).arg(link).stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
+    script.arg(browser).arg(link).arg(token.lines().next().unwrap_or_default());
+    let mut script = script.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
     let mut lines = BufReader::new(script.stdout.take().ok_or("no output")?).lines();
     let first = lines.next().transpose()?.unwrap_or_default();
     check(first == "open", || format!("the browser didn't open the overview: {first}"))?;

@@ -25,6 +25,13 @@ pub struct HomeDirectory {
     pub is_observed: bool,
 }
 
+/// The database that a deleted singleton was seen to write.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeftDatabase {
+    pub home: HomeDirectory,
+    pub program: Option<ProgramId>,
+}
+
 impl Workload {
     /// The database that keeps it on its host, until its file says what happens to its data.
     #[must_use]
@@ -84,8 +91,13 @@ impl Ledger {
     /// Pins the workload to the host of its directory. Called at a give-back, at the workload's creation, and for each version
     /// without `data`. With `data`, the pin lasts only until the first start, because snapshots can move the files from then on.
     pub(in crate::ledger) fn keep_at_directory(&mut self, name: &str) {
-        let left = self.left_databases.remove(name);
         let Some(workload) = self.workloads.get(name) else { return };
+        let is_successor = |(former, left): &(&String, &LeftDatabase)| {
+            let is_renamed = left.program.is_some() && left.program == ProgramId::of(&workload.spec);
+            workload.directory.is_none() && (*former == name || is_renamed)
+        };
+        let former = self.left_databases.iter().find(is_successor).map(|(former, _)| former.clone());
+        let left = former.and_then(|former| self.left_databases.remove(&former)).map(|left| left.home);
         let given_back = self.given_back_volume(&workload.spec);
         // A volume finds its first files by itself.
         let left =
@@ -131,12 +143,13 @@ impl Ledger {
 
     /// Call it before a deleted workload is removed.
     pub(in crate::ledger) fn note_left_database(&mut self, name: &str) {
-        let home = self.workloads.get(name).and_then(|workload| workload.directory.as_deref());
-        if let Some(home) = home.filter(|home| home.is_observed).cloned() {
+        let Some(workload) = self.workloads.get(name) else { return };
+        if let Some(home) = workload.directory.as_deref().filter(|home| home.is_observed).cloned() {
             if self.left_databases.len() >= WORKLOADS_MAX {
                 self.left_databases.pop_first();
             }
-            self.left_databases.insert(name.to_owned(), home);
+            self.left_databases
+                .insert(name.to_owned(), LeftDatabase { home, program: ProgramId::of(&workload.spec) });
         }
     }
 

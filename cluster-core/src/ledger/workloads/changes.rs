@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 #[derive(PartialEq)]
 struct Code<'s> {
     command: &'s [String],
-    /// A variable may select the release.
+    /// A directory or a variable may select the release.
+    working_directory: Option<&'s str>,
     variables: &'s BTreeMap<String, String>,
-    preparation: Option<&'s [String]>,
+    start_hooks: [Option<&'s [String]>; 2],
     unit: Option<&'s str>,
     image: Option<&'s str>,
     images_of_project: Option<&'s BTreeMap<String, PinnedImage>>,
@@ -63,8 +64,10 @@ impl WorkloadSpec {
         };
         Code {
             command: &self.exec.command,
+            working_directory: self.exec.working_dir.as_deref(),
             variables: &self.exec.env,
-            preparation: self.hooks.pre_start.as_ref().map(|hook| hook.command.as_slice()),
+            start_hooks: [&self.hooks.pre_start, &self.hooks.post_start]
+                .map(|hook| hook.as_ref().map(|hook| hook.command.as_slice())),
             unit: self.driver.unit(),
             image: self.driver.container().map(|container| container.image.as_str()),
             images_of_project: self.compose().map(|project| &project.images),

@@ -317,7 +317,7 @@ fn a_new_setting_of_a_service_with_data_is_rolled_back() {
     play.apply(vec![good.clone()]);
     play.run(10_000);
     let mut changed = good.clone();
-    changed.exec.working_dir = Some("/nowhere".to_owned());
+    changed.exec.user = Some("stranger".to_owned());
     play.broken.insert("db".to_owned());
     play.apply(vec![changed]);
     let generation = play.ledger.workloads["db"].placed().next().unwrap().generation;
@@ -443,4 +443,23 @@ fn a_drain_ends_an_instance_although_no_node_can_run_its_new_version() {
     play.commit(Body::NodeDraining { node });
     play.run(10_000);
     assert_eq!(play.node_of("db", 0), None);
+}
+
+#[test]
+fn a_deleted_singleton_returns_to_its_database_also_under_another_name() {
+    for name in ["db", "shop"] {
+        let mut play = Play::new(&[""; 3]);
+        play.apply(vec![singleton("db")]);
+        play.run(10_000);
+        let node = play.node_of("db", 0).unwrap();
+        let said = HostObservation { concern: Concern::OnlyDatabase, text: "/srv/app.db".into() };
+        let found =
+            Examination { observations: [("db".to_owned(), vec![said])].into(), ..Examination::default() };
+        play.commit(Body::HostExamined { node, found });
+        play.commit(Body::WorkloadDeleted { name: "db".to_owned() });
+        play.run(10_000);
+        play.apply(vec![WorkloadSpec { name: name.to_owned(), ..singleton("db") }]);
+        let home = play.ledger.workloads[name].observed_database().expect("it is kept there");
+        assert_eq!((home.node, home.path.as_str()), (Some(node), "/srv/app.db"));
+    }
 }

@@ -3,8 +3,9 @@
 templates! {
     3700 INVALID_SETTINGS "the data settings are wrong: {0}"
     3701 NO_PASSWORD "can't read the password of {0}: {1}"
-    3702 WRONG_PASSWORD "the password of {0} is wrong: use the one that the repository was created with. If it was \
-        created without one, run `holdfast backup change-password`, or set the password to \"none\""
+    3702 WRONG_PASSWORD "the password of {0} is wrong: use the one that the repository was created with. `holdfast \
+        secret list` may have it as NAME.former-N, which you can name in the key password. If the repository has none, \
+        run `holdfast backup change-password`"
     3703 UNREACHABLE "can't reach {0}: {1}; check the address, the network and that the store is mounted"
     3704 NO_REPOSITORY "{0} doesn't exist yet: the first backup creates it"
     3705 READ_ONLY "{0} is on a read-only file system: mount it writable, or name another store in data.backup.to"

@@ -13,6 +13,7 @@ use tonic::Status;
 
 /// Only new paths are checked, so that workloads of earlier releases can still be changed.
 pub fn check(ledger: &Ledger, specs: &[WorkloadSpec]) -> Result<(), Status> {
+    specs.iter().try_for_each(|spec| check_observed_database(ledger, spec))?;
     let has_new_path = |spec: &&WorkloadSpec| {
         let known = ledger
             .workloads
@@ -49,6 +50,25 @@ pub fn check(ledger: &Ledger, specs: &[WorkloadSpec]) -> Result<(), Status> {
         }
     }
     Ok(())
+}
+
+/// `data` lets a singleton leave the host of its database, so it must include that database. A container has other paths.
+fn check_observed_database(ledger: &Ledger, spec: &WorkloadSpec) -> Result<(), Status> {
+    let known = ledger.workloads.get(&spec.name).and_then(|known| known.observed_database());
+    let adds_data = spec.data_directory().is_some() && !spec.driver.capabilities().uses_containers;
+    let Some(home) = known.filter(|_| adds_data) else { return Ok(()) };
+    let mut paths = spec.data_directories().chain(spec.ignored_paths.iter().map(String::as_str));
+    // Its name may be that of a journal, such as `shop.db-wal`.
+    if paths.any(|path| Path::new(&home.path).starts_with(path) || home.path.starts_with(&format!("{path}-")))
+    {
+        return Ok(());
+    }
+    let text = format!(
+        "workload {}: its database {} on {} is outside `data.path`, and wouldn't move with it; correct the path, or add \
+         the file to `data.ignore`",
+        spec.name, home.path, home.host
+    );
+    Err(invalid("INVALID_SPEC", text))
 }
 
 fn is_replicated(spec: &WorkloadSpec) -> bool {

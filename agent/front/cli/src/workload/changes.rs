@@ -40,11 +40,15 @@ const KEYS: [(&str, &str); 12] = [
 ];
 
 /// Switches of the message: their key in files, and its values for off and on, as JSON.
-const SWITCHES: [(&str, &str, [&str; 2]); 4] = [
+const SWITCHES: [(&str, &str, [&str; 2]); 8] = [
     ("recovery.keep_on_isolation", "recovery.on_isolation", ["\"stop\"", "\"keep\""]),
     ("recovery.restart_on_failure_only", "recovery.restart.on", ["\"always\"", "\"failure\""]),
     ("schedule.run_missed", "missed", ["null", "\"run\""]),
     ("docker.ignore_healthcheck", "docker.healthcheck", ["null", "false"]),
+    ("no_data", "data", ["null", "\"none\""]),
+    ("data.backup.no_password", "data.backup.password", ["null", "\"none\""]),
+    ("postgresql.backup.no_password", "postgresql.backup.password", ["null", "\"none\""]),
+    ("postgresql.archive.no_password", "postgresql.archive.password", ["null", "\"none\""]),
 ];
 
 /// Only what is set.
@@ -401,7 +405,7 @@ mod tests {
         ];
         assert_eq!(differences(&spec(""), &hook), lines);
         let data = differences(&spec(""), &spec("data = { path = \"/srv\", backup.to = \"/mnt\" }"));
-        assert_eq!(data.len(), 4, "{data:?}");
+        assert_eq!(data.len(), 8, "its path, place, interval, password and four periods: {data:?}");
         let short = WorkloadSpec { recovery: None, update: None, hooks: None, ..spec("") };
         assert_eq!(differences(&short, &spec("")), [""; 0]);
     }

@@ -11,8 +11,8 @@ use crate::{
 use cluster_core::text::catalogue::instances;
 use holdfast_language::facts;
 use holdfast_proto::v1::{
-    CheckState, Instance, InstanceState, PlanAction, PlannedChange, ProjectServiceState, VersionState,
-    Workload, WorkloadKind,
+    CheckState, Instance, InstanceState, PlanAction, PlannedChange, ProjectService, ProjectServiceState,
+    VersionState, Workload, WorkloadKind,
 };
 use std::time::{Duration, Instant};
 
@@ -52,6 +52,7 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
     let mut progress = Progress::new(&change.workload);
     let mut limit_from = Instant::now();
     let mut transfer_host = None;
+    let mut failing_before = None;
     loop {
         let workload = client.follow_workload(&change.workload).await.map_err(|error| lost(&name, error))?;
         if let Some(error) = failed_job(&workload, change.version) {
@@ -67,6 +68,8 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
             return Ok(End::Stopped(what));
         }
         was_started = true;
+        let failing_before =
+            failing_before.get_or_insert_with(|| Vec::from_iter(exiting_services(&workload).cloned()));
         if let Some(note) = held_rollback(&workload) {
             return Err(progress.explain(client, CliError::Failed(or_dash(note))).await);
         }
@@ -87,6 +90,9 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
                         why.push_str(&format!(" `holdfast workload rollback {name}` undoes the change."));
                     }
                     return Err(CliError::Failed(why));
+                }
+                if change.action() == PlanAction::Update {
+                    check_services(&workload, failing_before)?;
                 }
                 check_host_of_directory(&workload, transfer_host.as_deref())?;
                 super::confirmation::wait(client, workload.clone()).await?;
@@ -201,6 +207,23 @@ fn is_in_start_period(workload: &Workload) -> bool {
     let mut services = workload.instances.iter().flat_map(|instance| &instance.services);
     project.is_some_and(|project| project.as_compose)
         && services.any(|service| service.state() == ProjectServiceState::Starting)
+}
+
+fn exiting_services(workload: &Workload) -> impl Iterator<Item = &ProjectService> {
+    let services = workload.instances.iter().flat_map(|instance| &instance.services);
+    services.filter(|service| service.problem.is_some() && service.last_failure.is_some())
+}
+
+/// Fails if an update that stays has broken a service of a project.
+fn check_services(workload: &Workload, failing_before: &[ProjectService]) -> Result<(), CliError> {
+    let is_new = |service: &&ProjectService| failing_before.iter().all(|known| known.name != service.name);
+    let Some(service) = exiting_services(workload).find(is_new) else { return Ok(()) };
+    let name = or_dash(&workload.name);
+    Err(CliError::Failed(format!(
+        "{name} runs in the new version, but {}. If the earlier version can use the data as it is now, run `holdfast \
+         workload rollback {name}`",
+        or_dash(service.problem.as_deref().unwrap_or_default())
+    )))
 }
 
 /// A project is ready although single services fail.

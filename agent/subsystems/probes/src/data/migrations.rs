@@ -12,7 +12,7 @@ use holdfast_node::LocalNode;
 use holdfast_volume::RunDirectory;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, SystemTime},
 };
@@ -115,12 +115,19 @@ fn suspects(ledger: &Ledger, me: NodeId) -> Vec<Suspect> {
                     || slot.ended_early_at >= Some(update.since)
                     || (is_late && is_down))
         };
+        let of_database = workload.observed_database().and_then(|home| Path::new(&home.path).parent());
         for (index, _) in workload.slots.iter().filter(|(_, slot)| is_here(slot, me) && is_failing(slot)) {
             suspects.push(Suspect {
                 key: (name.to_owned(), *index),
                 version: update.version,
                 good_version: workload.good_version,
-                directories: workload.spec.data_directories().map(PathBuf::from).collect(),
+                directories: workload
+                    .spec
+                    .data_directories()
+                    .map(Path::new)
+                    .chain(of_database)
+                    .map(Path::to_owned)
+                    .collect(),
                 has_volume: workload.spec.storage.has_volume(),
                 is_reloaded: !workload.spec_at(workload.good_version).changes_process(&workload.spec),
             });

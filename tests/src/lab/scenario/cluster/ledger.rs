@@ -116,13 +116,14 @@ fn lose_host(lab: &mut Lab, workloads: &[String]) -> Result<Vec<Failure>, LabErr
     lab.failures(asked).map_err(LabError::Failed)
 }
 
-/// Sets up regular backups, and waits for the first one. The file `password` gets the operator's copy of their password.
+/// Sets up regular backups, and waits for the first one. The file `password` gets their password.
 fn back_up(lab: &Lab, store: &str, password: &str) -> Result<(), LabError> {
     std::fs::create_dir(Path::new(store)).map_err(LabError::io("make a store"))?;
-    lab.ask(0, &["secret", "set", "backup-password", "--generate"])?;
-    let value = lab.ask(0, &["secret", "get", "backup-password"])?;
-    std::fs::write(password, value).map_err(LabError::io("keep the password"))?;
-    lab.ask(0, &["raft", "snapshot", "schedule", "--to", store, "--every", "1h"])?;
+    std::fs::write(password, "plum-pear").map_err(LabError::io("write the password"))?;
+    lab.ask(
+        0,
+        &["raft", "snapshot", "schedule", "--to", store, "--every", "1h", "--password-file", password],
+    )?;
     wait_until("a backup of the ledger", SETTLES, || {
         let list = lab.ask(0, &["raft", "snapshot", "list", "--json"]).map_err(|error| error.to_string())?;
         if list.contains("\"verified\": true") { Ok(()) } else { Err(list) }

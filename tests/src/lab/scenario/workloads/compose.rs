@@ -172,11 +172,14 @@ impl<'l> Site<'l> {
         self.apply()?;
         self.write_variables("exit 3")?;
         let broken = self.apply().map_or_else(|error| error.to_string(), |_| "it has succeeded".to_owned());
+        // The data has changed since the broken command started, so going back is the operator's decision.
         self.write_variables(&command)?;
+        self.apply()?;
         let mut run = Run::new("an update, and a broken one");
-        run.check(broken.contains("service web exited with code 3"), || {
-            format!("the broken update: {broken}")
-        });
+        run.check(
+            ["service web", "code 3", "workload rollback"].iter().all(|words| broken.contains(words)),
+            || format!("the broken update: {broken}"),
+        );
         wait_until("the web of the first update", SETTLES, || {
             let web = container("web").map_err(|error| error.to_string())?;
             if web.contains(&command) { Ok(()) } else { Err(web) }

@@ -44,7 +44,7 @@ fn life(report: &mut Report) -> Result<(), LabError> {
         }
         lab.found()?;
         // Shell commands without a process, so that there are many stamps. /proc/uptime has hundredths of a second.
-        let script = "while read up rest < /proc/uptime; do echo $HOLDFAST_GENERATION ${up%.*}${up#*.}0000000 >> \
+        let script = "trap exit TERM; while read up rest < /proc/uptime; do echo $HOLDFAST_GENERATION ${up%.*}${up#*.}0000000 >> \
                       /stamps/box.stamps; sleep 0.02; done";
         let text = format!(
             "[workload.{NAME}]\ndriver = \"docker\"\nrecovery.stop_timeout = \"1s\"\nrecovery.freeze_for = \"10s\"\n[workload.{NAME}.docker]\nimage = \"{IMAGE}\"\npull = \"never\"\n\

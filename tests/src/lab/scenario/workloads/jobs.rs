@@ -133,7 +133,7 @@ fn ignores_its_stop(lab: &Lab, name: &str) -> Result<Run, LabError> {
     lab.ask(0, &["workload", "apply", &path])?;
     wait_until("its trap", SETTLES, || has_begun(lab, name, 2))?;
     let done = lab.cli(0, &["workload", "stop", name])?;
-    run.check(done.stderr.contains("was killed"), || format!("stop ended with {done:?}"));
+    run.check(done.code == Some(1) && done.stderr.contains("killed"), || format!("stop ended with {done:?}"));
     Ok(run)
 }
 

@@ -32,6 +32,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
             install(lab)?;
             lab.found()?;
             lab.ask(0, &["secret", "set", "db", "--generate"])?;
+            lab.ask(0, &["secret", "set", "backup-password", "--generate"])?;
             let file = lab.directory().join("shop/shop.toml");
             lab.ask(0, &["workload", "apply", &file.to_string_lossy()])?;
             report.add(lose_the_database(lab)?);

@@ -88,7 +88,7 @@ fn starts_where_it_can(lab: &Lab) -> Result<Run, LabError> {
 
 fn reloads(lab: &Lab) -> Result<Run, LabError> {
     let mut run = Run::new("two bad changes and a new secret");
-    for (setting, cause) in [("refused", "reload.check refused"), ("harmful", "grep -qv")] {
+    for (setting, cause) in [("refused", "reload.check refused"), ("harmful", "exec /bin/grep")] {
         let applied = apply(lab, setting)?;
         run.check(applied.code == Some(1) && applied.stderr.contains(cause), || format!("{applied:?}"));
         await_loaded(lab, "first")?;

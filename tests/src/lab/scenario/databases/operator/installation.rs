@@ -75,10 +75,10 @@ pub fn adopt(site: &mut Site<'_>) -> Result<(), LabError> {
     );
     on_host(site, 0, &fill)?;
     site.rows.insert("old".to_owned());
-    for secret in ["db", "archive"] {
+    for secret in ["db", "backup-password"] {
         site.run(&["secret", "set", secret, "--generate"])?;
     }
-    let password = site.run(&["secret", "get", "archive"])?;
+    let password = site.run(&["secret", "get", "backup-password"])?;
     site.lab.write("saved-password", &password)?;
     site.apply()?;
     open(site)

@@ -130,7 +130,7 @@ impl<'l> Site<'l> {
         let text = format!(
             "[workload.db]\naddress = '{ADDRESS}'\n[workload.db.postgresql]\nversion = {version}\nreplicas = {replicas}\n\
              from = 'n1'\npath = {path:?}\nusers.lab.password.secret = 'db'\ndatabases.lab.owner = 'lab'\n\
-             archive = {{ to = '{repository}', password.secret = 'archive', test_every = 'never' }}\n{settings}\n{logins}\n"
+             archive = {{ to = '{repository}', test_every = 'never' }}\n{settings}\n{logins}\n"
         );
         self.note(&format!("cat >db.toml <<END\n{text}END"));
         self.lab.write("db.toml", &text)
