@@ -17,7 +17,9 @@ use cluster_core::{
 
 use holdfast_common::{StorageError, clock};
 use holdfast_consensus::{Consensus, ConsensusError};
-use holdfast_node::{Identity, membership::ClusterMembership, replica::Replica, snapshot::ClusterSnapshot};
+use holdfast_node::{
+    Identity, membership::ClusterMembership, propose::Proposer, replica::Replica, snapshot::ClusterSnapshot,
+};
 use holdfast_peer::{
     calls::{self, AgentDescription, DiscoveryMessage, PeerError, PledgeAnswer, PledgeMessage},
     discover::{discover_all, discover_more},
@@ -27,7 +29,7 @@ use holdfast_transport::{client::Peers, second_addresses};
 use holdfast_workload::units;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, atomic::Ordering},
     time::Duration,
 };
 use tokio::{
@@ -66,6 +68,7 @@ pub struct ClusterJoiner {
     pub incarnation: Incarnation,
     /// Whether this agent may found a cluster. Otherwise it only joins one.
     pub founds: bool,
+    pub proposer: Arc<Proposer>,
     pub seeds: watch::Receiver<Seeds>,
     pub membership: ClusterMembership,
     pub founding: SharedFounding,
@@ -166,6 +169,13 @@ impl ClusterJoiner {
                 let _stopping = self.inputs.send(Input::Fatal(refusal.into())).await;
                 return std::future::pending().await;
             }
+            if met
+                .iter()
+                .flat_map(|(_, outcome)| outcome)
+                .any(|answer| answer.sender.node != self.identity.node)
+            {
+                self.proposer.are_versions_unknown.store(false, Ordering::Relaxed);
+            }
             for (address, outcome) in met {
                 let trouble = match outcome {
                     Ok(meeting) => match self.met(meeting, &mut named).await {
@@ -250,7 +260,7 @@ impl ClusterJoiner {
     /// Whether this agent hears no member of its cluster yet, or knows none of its voters. A missing leader alone is no
     /// reason to ask: the whole cluster would ask at once.
     fn is_eager(&self) -> bool {
-        !self.is_heard() || !self.knows_voters()
+        !self.is_heard() || !self.knows_voters() || self.proposer.may_have_old_leader()
     }
 
     /// Whether the ledger shows this run of the agent.

@@ -95,6 +95,7 @@ pub fn start(
         identity: identity.clone(),
         incarnation: base.incarnation,
         founds: expect.is_some(),
+        proposer: base.proposer.clone(),
         replica: replica.clone(),
         seeds,
         membership: local.membership.clone(),

@@ -44,7 +44,7 @@ pub enum End {
 /// Runs one agent until SIGTERM or SIGINT, until it has left its cluster, or until it can't go on.
 pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, AgentError> {
     // This node: its files, its ports, its ledger, and what still runs on it.
-    let (startup, listeners, mut processes) = Startup::open(&mut config, &runtimes).await?;
+    let (mut startup, listeners, mut processes) = Startup::open(&mut config, &runtimes).await?;
     let config = &config;
     let mut copy_check = CopyCheck::new(&startup.identity, startup.tls.as_ref());
     if let Some(original) = copy_check.ask_at_start(startup.timing.answer_within).await {

@@ -40,7 +40,10 @@ use holdfast_peer::raft::RaftStreams;
 use holdfast_secrets::Vault;
 use holdfast_transport::{client::Peers, tls::Tls};
 use holdfast_workload::supervisor::Supervisor;
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering},
+};
 use tokio::{
     net::TcpListener,
     runtime::Handle,
@@ -62,6 +65,8 @@ pub struct Startup {
     /// The key of this node's keeper.
     pub secret: KeeperSecret,
     pub dir: DataDir,
+    /// A member has answered at the start, so the versions in the cluster are checked.
+    has_met_members: bool,
 }
 
 pub struct Listeners {
@@ -124,8 +129,20 @@ impl Startup {
         // Served here even if a request of a client opens them.
         let peers =
             Arc::new(Peers::new(tls.clone()).introduced_as(process.user_agent()).on(Handle::current()));
-        let startup =
-            Self { boot, exe, identity, timing, supervisor, peers, secret_files, signer, tls, secret, dir };
+        let startup = Self {
+            boot,
+            exe,
+            identity,
+            timing,
+            supervisor,
+            peers,
+            secret_files,
+            signer,
+            tls,
+            secret,
+            dir,
+            has_met_members: false,
+        };
         Ok((startup, Listeners { grpc, http }, KeptProcesses { keeper, keeper_events, guard_events }))
     }
 
@@ -160,12 +177,12 @@ impl Startup {
     /// Asks other members whether this node may take part. Returns true if its cluster was recovered without it: its
     /// work has ended then, and the agent must start anew.
     pub async fn was_left_behind(
-        &self,
+        &mut self,
         config: &AgentConfig,
         copy_check: &mut CopyCheck,
         processes: &mut KeptProcesses,
     ) -> Result<bool, AgentError> {
-        let Self { identity, dir, .. } = self;
+        let Self { identity, dir, .. } = &*self;
         let Some(cluster) = dir.identity.cluster_id else { return Ok(false) };
         let others: Vec<String> = config.join.seeds.iter().chain(&dir.contacts).cloned().collect();
         let (incarnation, within) = (Incarnation(dir.identity.incarnation), self.timing.answer_within);
@@ -180,13 +197,22 @@ impl Startup {
         };
         answers.retain(|answer| answer.cluster == Some(cluster) || answer.replaced.is_some());
         versions::check_members(&answers).map_err(|refusal| AgentError::Ended(refusal.into()))?;
+        self.has_met_members = answers.iter().any(|answer| answer.sender.node != self.identity.node);
         let Some((new, notice)) = answers.into_iter().find_map(|answer| answer.cluster.zip(answer.replaced))
         else {
             return Ok(false);
         };
         let KeptProcesses { keeper, guard_events, .. } = processes;
-        left_behind::follow(&identity.name, &dir.path, new, &notice, &self.supervisor, keeper, guard_events)
-            .await?;
+        left_behind::follow(
+            &self.identity.name,
+            &self.dir.path,
+            new,
+            &notice,
+            &self.supervisor,
+            keeper,
+            guard_events,
+        )
+        .await?;
         Ok(true)
     }
 
@@ -229,6 +255,8 @@ impl Startup {
             replica.clone(),
             timing,
         ));
+        let is_unchecked = dir.identity.cluster_id.is_some() && !self.has_met_members;
+        proposer.are_versions_unknown.store(is_unchecked, Ordering::Relaxed);
         let local = LocalNode {
             observations: Default::default(),
             identity: self.identity.clone(),

@@ -23,7 +23,14 @@ use holdfast_consensus::{Consensus, ConsensusError};
 use holdfast_ledger_file::codec::{self, CodecError};
 use holdfast_peer::calls::{self, PeerError};
 use holdfast_transport::client::Peers;
-use std::{borrow::Cow, sync::Arc, time::Duration};
+use std::{
+    borrow::Cow,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 use tokio::{
     sync::{Semaphore, watch},
     time::Instant,
@@ -48,6 +55,8 @@ pub struct Proposer {
     pub rejoin: RejoinCheck,
     pub reads: ReadIndex,
     pub waiting: Semaphore,
+    /// No member has answered since this agent's start, so the leader may be too old for this build's commands.
+    pub are_versions_unknown: AtomicBool,
 }
 
 /// A command that isn't written yet. It is encoded and decoded only as often as necessary.
@@ -105,7 +114,14 @@ impl Proposer {
             live.clone(),
             replica.clone(),
         );
-        Self { me, membership, consensus, peers, live, replica, rejoin, reads, waiting }
+        let are_versions_unknown = AtomicBool::new(false);
+        Self { me, membership, consensus, peers, live, replica, rejoin, reads, waiting, are_versions_unknown }
+    }
+
+    /// A leader of 0.1 appends a forwarded command as it is, and its agents stop at one that they can't read.
+    pub fn may_have_old_leader(&self) -> bool {
+        self.are_versions_unknown.load(Ordering::Relaxed)
+            && self.replica.read(|ledger| ledger.level < cluster_core::ledger::OLDEST_LEVEL)
     }
 
     /// Writes an encoded command through the current leader. `hops`: how often it was forwarded already.
@@ -159,7 +175,7 @@ impl Proposer {
         // The log of a former voter may name a leader of long ago.
         let logged = status.leader.filter(|_| self.consensus.heard_leader_within(LEADER_SILENT_FOR));
         let known = logged.filter(|l| *l != self.me).or(self.live.borrow().leader.filter(|l| *l != self.me));
-        let Some(leader) = known else {
+        let Some(leader) = known.filter(|_| !self.may_have_old_leader()) else {
             return Outcome::Again(ProposeError::NoLeader { detail: requests::NONE_ELECTED.text() });
         };
         if hops >= HOPS_MAX {
