@@ -97,7 +97,7 @@ fn an_update_is_not_healthy_while_the_former_process_stops_and_its_kill_is_repor
     let stubborn = "exec.command = ['/bin/sh', '-c', 'trap : TERM; while [ -d DIR ]; do sleep 0.2; done']";
     apply(&host, &format!("{stubborn}\nrecovery.stop_timeout = '8s'"));
     host.until("the first version", |host| history(host).contains("\"current\""));
-    apply(&host, "exec.command = ['/bin/false']");
+    apply(&host, "exec.command = ['/bin/false']\nrecovery.stop_timeout = '8s'");
     host.until("the rollback", |host| history(host).contains("rolled_back"));
     assert!(host.ask(&["events"]).contains("killed"), "{}", host.ask(&["events"]));
 }
