@@ -39,11 +39,20 @@ impl Instances {
 
     pub fn tick(&mut self, now: Instant) {
         for event in self.files.results() {
+            if matches!(event, Event::Reloaded { .. }) {
+                // The leader would otherwise judge the new version by the readiness of the former one.
+                self.supervision.clients.expire();
+                self.read_clients(now);
+            }
             self.step(now, event);
         }
         self.count_memory_kills(now);
         self.step(now, Event::Tick);
         self.supervision.pass_maintenance(&self.host);
+        self.read_clients(now);
+    }
+
+    fn read_clients(&mut self, now: Instant) {
         for (instance, news) in self.supervision.clients.read(now) {
             self.step(now, self.event_of_client(instance, news));
         }

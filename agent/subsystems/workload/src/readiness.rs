@@ -140,6 +140,11 @@ impl Clients {
         }
     }
 
+    /// Makes the next `read` ask each client, however recently it was asked.
+    pub fn expire(&mut self) {
+        self.known.values_mut().flatten().for_each(|client| client.read_at = None);
+    }
+
     /// What has changed since the last call.
     pub fn read(&mut self, now: Instant) -> Vec<(InstanceId, News)> {
         let mut news = Vec::new();
@@ -247,6 +252,18 @@ mod tests {
         assert_eq!(rig.say(Readiness::Ready), [News::Started { excused: true }, news(Readiness::Ready)]);
         assert!(!rig.is_excused());
         assert_eq!(rig.say(Readiness::Unhealthy), [news(Readiness::Unhealthy)]);
+    }
+
+    #[test]
+    fn a_change_is_read_at_once_on_demand() {
+        let mut rig = Rig::new(true);
+        rig.say(Readiness::Ready);
+        let status =
+            Status { readiness: Readiness::Starting, output: "why".into(), stop_timeout_ms: Some(60_000) };
+        rig.files.write_status(&status).unwrap();
+        assert_eq!(rig.clients.read(rig.now), []);
+        rig.clients.expire();
+        assert_eq!(rig.clients.read(rig.now), [(INSTANCE, news(Readiness::Starting))]);
     }
 
     #[test]

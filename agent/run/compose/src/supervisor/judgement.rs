@@ -165,7 +165,8 @@ impl Supervisor {
         let has_failed = |container: &Container| match container.phase {
             Phase::Exited(exit) => exit == Exit::ByItself,
             Phase::Waiting { .. } => {
-                container.counted.len() > self.limits.restart_attempts as usize
+                // Until it is a crash loop, nobody would be told about a failed version that stays.
+                (container.keeps_failing && container.counted.len() > self.limits.restart_attempts as usize)
                     || container
                         .failing_since
                         .is_some_and(|since| now - since >= UPDATE_FAILS_AFTER.min(self.patience()))

@@ -246,6 +246,19 @@ fn an_update_is_rolled_back_only_if_that_harms_no_working_service() {
 }
 
 #[test]
+fn a_service_that_fails_an_update_has_a_problem_by_then() {
+    for restart_attempts in 0..4 {
+        let site = Project { limits: Limits { restart_attempts, ..LIMITS }, ..site() };
+        let mut play = Play::serving(&site);
+        let trial = play.update(&site, &["uploader"], false);
+        while play.outcome(&trial) == Outcome::Open {
+            play.crash_for("uploader", 1);
+        }
+        assert_eq!(play.problem("uploader"), Some(ServiceProblem::CrashLoop), "{restart_attempts}");
+    }
+}
+
+#[test]
 fn a_migration_is_not_rolled_back_for_the_entry_that_waits_for_it() {
     let mut play = Play::serving(&site());
     let trial = play.update(&site(), &["web", "db"], false);

@@ -109,7 +109,6 @@ impl Supervision {
             // The ledger then doesn't take the version for a good one, and tells people if that lasts.
             self.is_ready = false;
             self.is_confirmed = false;
-            self.report();
         } else {
             self.provider.confirm(&self.plan).await;
         }
@@ -132,7 +131,6 @@ impl Supervision {
         say(&format!("{why}; {}", instances::UPDATE_CHANGED_DATA.with(&[&path, workload])));
         self.is_ready = false;
         self.is_confirmed = false;
-        self.report();
         self.finish_update(Ok(()));
     }
 
@@ -200,6 +198,8 @@ impl Supervision {
 
     fn finish_update(&mut self, result: Result<(), Text>) {
         self.update.stage = Stage::Idle;
+        // The agent reads the state of the services as soon as it has the result.
+        self.report();
         if let Some((files, order)) = self.files().zip(self.update.order)
             && let Err(error) = files.write_update_result(order, result)
         {
