@@ -8,7 +8,7 @@ use super::{
 use crate::{
     ids::InstanceId,
     instance::Event as SlotEvent,
-    ledger::{Ledger, Report},
+    ledger::{Feature, Ledger, Report},
     text::catalogue::starts,
 };
 use core::time::Duration;
@@ -135,7 +135,9 @@ impl Host {
             && next.generation == live.generation
             && next.version != live.version
         {
-            self.report(turn, key, live.generation, id, Report::Starting);
+            let is_known = Feature::SafeDefaults.is_in(self.rules.level);
+            let report = if is_known { Report::StopsForUpdate } else { Report::Starting };
+            self.report(turn, key, live.generation, id, report);
         }
     }
 

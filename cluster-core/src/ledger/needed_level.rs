@@ -142,7 +142,7 @@ impl BackupSpec {
 impl Report {
     const fn needed_level(&self) -> u16 {
         match self {
-            Self::KilledAtStop => 6,
+            Self::KilledAtStop | Self::StopsForUpdate => 6,
             Self::Addresses { .. }
             | Self::BackedUp { .. }
             | Self::BackupFailed { .. }

@@ -260,6 +260,10 @@ fn progress(choices: &Choices<'_, '_>, workload: &Workload, update: Update, is_l
         if let Some(why) = failed(ledger, workload, slot, update) {
             return Progress::Failed(instances::KEEPS_FAILING.with(&[&index, &why]));
         }
+        // The stop has its own time limit, and says nothing about the new version.
+        if placement.is_some_and(|placement| placement.former_is_stopping) {
+            continue;
+        }
         let mut since = slot.ordered_at.max(update.since);
         if workload.spec.runs_as_compose() {
             // Its services may be migrating their data, so only the workload's own checks have a time limit.

@@ -76,8 +76,13 @@ impl Ledger {
         self.note_end_of_restore(reported, report);
         self.note_failure_in_rotation(entry, reported, report);
         self.give_up_restore_of_stopped_server(reported, report);
+        self.note_end_of_former_process(entry, reported, report);
         match report {
             Report::Starting => self.apply_starting(reported),
+            Report::StopsForUpdate => {
+                self.apply_starting(reported);
+                self.placement_mut(reported).into_iter().for_each(|p| p.former_is_stopping = true);
+            }
             Report::Running { pid, started_at, unconfined } => {
                 self.apply_running(entry, reported, *pid, *started_at, *unconfined);
             }
@@ -158,6 +163,24 @@ impl Ledger {
     ) -> Option<&mut Placement> {
         let slot = self.workloads.get_mut(reported.workload)?.slots.get_mut(&reported.index)?;
         slot.placement.as_mut()
+    }
+
+    /// `update.healthy_within` counts from here.
+    fn note_end_of_former_process(
+        &mut self,
+        entry: &Entry<'_>,
+        reported: ReportedInstance<'_>,
+        report: &Report,
+    ) {
+        if matches!(
+            report,
+            Report::Starting | Report::Running { .. } | Report::Restarting { .. } | Report::Halted { .. }
+        ) && let Some(slot) = self.slot_mut(reported.workload, reported.index)
+            && let Some(placement) = &mut slot.placement
+            && core::mem::take(&mut placement.former_is_stopping)
+        {
+            slot.ordered_at = entry.now;
+        }
     }
 
     fn apply_starting(&mut self, reported: ReportedInstance<'_>) {

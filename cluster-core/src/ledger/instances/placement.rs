@@ -123,6 +123,7 @@ impl Ledger {
             reload: None,
             secrets: LoadedSecrets::default(),
             halted_version: None,
+            former_is_stopping: false,
             restart_ordered: false,
             services: Vec::new(),
             used_volumes,

@@ -93,6 +93,8 @@ pub enum Report {
     },
     /// A planned stop had to kill the instance. Feature level 6.
     KilledAtStop,
+    /// The process is being stopped, so that the placement's new version can start. Feature level 6.
+    StopsForUpdate,
     /// The kernel has killed processes of the instance for lack of memory, and its main process lives. `count`: since the
     /// last such report. Feature level 3.
     MemoryKills {

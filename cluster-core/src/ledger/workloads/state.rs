@@ -362,6 +362,9 @@ pub struct Placement {
     /// The other workloads whose volumes it may use, and which were mounted when it was placed. From feature level 5 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub used_volumes: BTreeSet<String>,
+    /// It restarts in place, and the process of the former version hasn't exited yet. From feature level 6 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub former_is_stopping: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

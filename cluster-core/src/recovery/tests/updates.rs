@@ -98,6 +98,23 @@ fn change_during_a_crash_loop(command: &str) -> Play {
 }
 
 #[test]
+fn the_time_to_become_healthy_begins_when_the_former_process_has_exited() {
+    let mut play = Play::new(&[""; 3]);
+    play.apply(vec![runs("old", replicas("web", 1))]);
+    play.run(10_000);
+    play.apply(vec![runs("new", replicas("web", 1))]);
+    play.run(1_000);
+    let within = play.ledger.workloads["web"].spec.update.healthy_within_ms;
+    for (report, ms) in [(Report::StopsForUpdate, 2 * within), (Report::Starting, within - 1_000)] {
+        play.report("web", 0, report);
+        play.run(ms);
+        assert!(play.ledger.workloads["web"].rolled_back.is_none());
+    }
+    play.run(5_000);
+    assert!(play.ledger.workloads["web"].rolled_back.is_some());
+}
+
+#[test]
 fn a_fix_isnt_blamed_for_the_crashes_of_the_earlier_version() {
     let mut play = change_during_a_crash_loop("fixed");
     play.run(20_000);
