@@ -77,6 +77,10 @@ fn first_backup(lab: &Lab) -> Result<Run, LabError> {
 fn outage_and_failover(lab: &mut Lab, client: &Client) -> Result<Moments, LabError> {
     let old = lab.until_whole()?.primary;
     lab.sql(old, "create table words (word text)")?;
+    lab.sql(
+        old,
+        "create subscription news connection 'dbname=news' publication news with (connect = false)",
+    )?;
     let before = commit(lab, old, "before")?;
     let (place, away) = (repository(lab), lab.directory().join("away"));
     fs::rename(&place, &away).map_err(LabError::io("take the repository away"))?;
@@ -118,6 +122,11 @@ fn restore_beside(lab: &Lab, name: &str, time: &str, expected: &str) -> Result<R
     let (found, mode) = (ask(WORDS)?, ask("show archive_mode")?);
     run.check(found.trim() == expected, || format!("at {time} it has {found}"));
     run.check(mode.trim() == "off", || "the copy writes into the archive".to_owned());
+    // With the original's slot, this would connect to the publisher.
+    let dropped = ask("drop subscription news");
+    run.check(dropped.is_ok(), || {
+        format!("the copy has the slot of the original's subscription: {dropped:?}")
+    });
     let now = lab.until_whole()?;
     run.check(now.generation == before.generation, || format!("{before:?} has become {now:?}"));
     lab.ask(0, &["workload", "delete", name])?;

@@ -50,6 +50,8 @@ pub struct Recovery {
     pub present: Option<Branch>,
     /// Some host has seen backups in the repository.
     pub expects_backups: bool,
+    /// The result is to run beside its original.
+    pub is_copy: bool,
     /// How many older backups are tried if the best one is damaged.
     pub substitutes: usize,
     /// Set if the result must have the commits that follow the end of the archive.
@@ -141,6 +143,7 @@ impl Recovery {
             target: &self.target,
             route,
             tail: self.tail.as_ref(),
+            is_copy: self.is_copy,
             runner,
         };
         self.unpack(catalogue, route, runner)?;

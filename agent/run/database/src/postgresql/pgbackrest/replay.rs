@@ -64,6 +64,10 @@ const RESULT: &str = "
            floor(extract(epoch from pg_last_xact_replay_timestamp()) * 1000)::bigint as last_transaction_at,
            array(select datname from pg_database where datconnlimit = -2) as invalid_databases";
 
+/// Otherwise `DROP SUBSCRIPTION` in a copy would drop the slot that the original uses at the publisher.
+const DETACH_SUBSCRIPTIONS: &str =
+    "begin read write; update pg_subscription set subenabled = false, subslotname = null; commit";
+
 #[derive(Clone, Copy)]
 pub enum Stop {
     EndOfArchive,
@@ -90,6 +94,8 @@ pub struct Replay<'r> {
     pub target: &'r Host,
     pub route: &'r Route<'r>,
     pub tail: Option<&'r Tail>,
+    /// As in `Recovery`.
+    pub is_copy: bool,
     pub runner: &'r Runner,
 }
 
@@ -125,7 +131,11 @@ impl Replay<'_> {
                 }
                 self.answer(&requests, &answers)?;
             }
-            examine(&session::socket_in(&target.run, target.port))
+            let socket = session::socket_in(&target.run, target.port);
+            if self.is_copy {
+                Session::for_work(&socket)?.execute(DETACH_SUBSCRIPTIONS)?;
+            }
+            examine(&socket)
         };
         let outcome = wait();
         if server.exit().is_none() {

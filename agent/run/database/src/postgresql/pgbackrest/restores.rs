@@ -135,6 +135,7 @@ impl Postgresql {
             point,
             present: orders.present,
             expects_backups: orders.had_backups || purpose == Purpose::FirstData,
+            is_copy: purpose == Purpose::FirstData,
             // A test is to find a damaged backup.
             substitutes: if is_test { 0 } else { OLDER_BACKUPS_TRIED },
             tail,
