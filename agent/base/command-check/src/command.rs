@@ -4,7 +4,7 @@ use cluster_core::text::{Text, catalogue::starts};
 use std::path::Path;
 
 /// Stands for arguments that a message doesn't show.
-pub(crate) const LEFT_OUT: &str = "…";
+const LEFT_OUT: &str = "…";
 /// The most bytes of a word that a message repeats, and the most words.
 const SHOWN_BYTES: usize = 300;
 const SHOWN_WORDS: usize = 40;
@@ -27,10 +27,28 @@ pub fn mistake(command: &[String]) -> Option<String> {
 }
 
 /// Why the first word is probably no program's name.
-#[must_use]
-pub fn program_mistake(command: &[String]) -> Option<Text> {
-    let (program, arguments) = command.split_first()?;
-    let name = shown(program);
+fn program_mistake(command: &[String]) -> Option<Text> {
+    mistake_in_program(command.first()?, command)
+}
+
+/// As [`program_mistake`], for readers who may not see arguments, which may have credentials.
+pub(crate) fn program_mistake_without_arguments(command: &[String]) -> Option<Text> {
+    let program = command.first()?;
+    let start = program.trim_start();
+    let end = start.find(|c: char| c.is_whitespace() || c == '=');
+    let name = match end.map(|end| start.split_at(end)) {
+        Some((variable, rest)) if rest.starts_with('=') => format!("{variable}={LEFT_OUT}"),
+        Some((first, rest)) if !rest.trim().is_empty() => format!("{first} {LEFT_OUT}"),
+        _ => program.clone(),
+    };
+    let arguments = (command.len() > 1 && name == *program).then(|| LEFT_OUT.to_owned());
+    mistake_in_program(program, &Vec::from_iter([name].into_iter().chain(arguments)))
+}
+
+/// `command` is what the message shows.
+fn mistake_in_program(program: &str, command: &[String]) -> Option<Text> {
+    let (shown_program, arguments) = command.split_first()?;
+    let name = shown(shown_program);
     let words: Vec<&str> = program.split_whitespace().collect();
     let first = *words.first()?;
     if is_windows_path(program) {
@@ -44,7 +62,7 @@ pub fn program_mistake(command: &[String]) -> Option<Text> {
         let list = in_shell(command);
         return Some(starts::UNEXPANDED.with(&[&name, &list]));
     }
-    if words == [program.as_str()] {
+    if words == [program] {
         return None;
     }
     // A path may have spaces, as in "/opt/My App/run".
@@ -59,7 +77,7 @@ pub fn program_mistake(command: &[String]) -> Option<Text> {
     let list = if program.contains(['"', '\'', '*', '\\']) {
         in_shell(command)
     } else {
-        list(words.into_iter().chain(arguments.iter().map(String::as_str)))
+        list(shown_program.split_whitespace().chain(arguments.iter().map(String::as_str)))
     };
     Some(starts::NOT_A_LIST.with(&[&name, &list]))
 }

@@ -71,9 +71,7 @@ pub fn explain_here(command: &[String], error: &io::Error) -> Option<Text> {
 #[must_use]
 pub fn explain_missing(command: &[String], dir: &Path) -> Option<Text> {
     let program = command.first()?;
-    let mut private = vec![program.clone()];
-    private.extend((command.len() > 1).then(|| command::LEFT_OUT.to_owned()));
-    command::program_mistake(&private).or_else(|| {
+    command::program_mistake_without_arguments(command).or_else(|| {
         let (name, place) = (command::shown(program), dir.display());
         if program.starts_with('/') {
             None

@@ -48,7 +48,10 @@ fn ordinary_commands_have_no_mistake() {
 #[test]
 fn a_failed_start_shows_no_arguments_and_no_long_text() {
     let explained = |command: &[&str]| explain(&words(command), Path::new("/"), "", &Errno::NOENT.into());
-    assert!(!explained(&["~/run", "s3cret"]).unwrap().contains("s3cret"));
+    for command in [&["~/run", "s3cret"][..], &["run -p s3cret"], &["KEY=s3cret run"], &["run s3cret | tee"]]
+    {
+        assert!(!explained(command).unwrap().contains("s3cret"), "{command:?}");
+    }
     assert!(explained(&[&"a ".repeat(30_000)]).unwrap().len() < 1_000);
     assert!(explained(&["./gone"]).unwrap().contains("working directory /:"));
     assert_eq!(explained(&["/no/such/program"]), None);

@@ -7,6 +7,8 @@ use aho_corasick::AhoCorasick;
 use regex::{Captures, Regex};
 
 const MASK: &str = "***";
+/// The widths at which OpenSSL, OpenSSH and MIME wrap Base64.
+const KEY_LINE_BYTES: [usize; 3] = [64, 70, 76];
 
 /// Each pattern is only tried if the text contains one of its words, in any case.
 struct Secret {
@@ -114,10 +116,24 @@ pub fn mask(text: &str) -> Cow<'_, str> {
             masked = Cow::Owned(text);
         }
     }
+    if let Some(before) = before_key_line(&masked) {
+        masked = Cow::Owned(format!("{before}{MASK}"));
+    }
     match mask_cards(&masked) {
         Some(text) => Cow::Owned(text),
         None => masked,
     }
+}
+
+/// What precedes a line of a PEM key at the end of the text. Output is masked line by line, so such a line comes without
+/// the key's header.
+fn before_key_line(text: &str) -> Option<&str> {
+    let text = text.trim_end();
+    let before = text.trim_end_matches(|c: char| c.is_ascii_alphanumeric() || "+/=".contains(c));
+    let line = &text.as_bytes()[before.len()..];
+    let kinds = [u8::is_ascii_uppercase, u8::is_ascii_lowercase, u8::is_ascii_digit];
+    let is_base64 = KEY_LINE_BYTES.contains(&line.len()) && kinds.iter().all(|is| line.iter().any(is));
+    (is_base64 && before.chars().next_back().is_none_or(char::is_whitespace)).then_some(before)
 }
 
 /// The match with its secret masked. One that is masked already stays as it is, with what follows it.
@@ -225,6 +241,16 @@ mod tests {
             ),
         ] {
             assert_eq!(mask(text), masked);
+        }
+    }
+
+    #[test]
+    fn the_lines_of_a_key_are_masked_one_by_one() {
+        let line = "aB3+".repeat(16);
+        assert_eq!(mask(&line), MASK);
+        assert_eq!(mask(&format!("web | {line}\r")), "web | ***");
+        for harmless in ["0af3".repeat(16), format!("sha256:{line}"), "aB3+".repeat(8)] {
+            assert_eq!(mask(&harmless), harmless);
         }
     }
 

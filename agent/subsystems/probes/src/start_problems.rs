@@ -468,7 +468,7 @@ mod tests {
             ),
             (
                 r#"command = ["sh x"]"#,
-                r#"exec.command: all of "sh x" is taken as the program's name: write the list ["sh", "x"]"#,
+                r#"exec.command: all of "sh …" is taken as the program's name: write the list ["sh", …]"#,
             ),
             (
                 r#"command = ["sh"], env.PATH = "@""#,
