@@ -9,7 +9,7 @@ use futures::TryStreamExt as _;
 use holdfast_language::facts;
 use holdfast_proto::{
     timestamp,
-    v1::{Event, WatchEventsRequest},
+    v1::{Event, EventType, WatchEventsRequest},
 };
 
 /// How far this host's clock may be ahead of the cluster's.
@@ -19,6 +19,8 @@ const CLOCKS_DIFFER_MS: u64 = 10 * 60 * 1_000;
 enum Stopped {
     /// This workload, and the others of its group.
     Group(String),
+    /// The workloads that change meanwhile, and the others of their groups.
+    Changed,
     Any,
 }
 
@@ -33,7 +35,7 @@ fn stopped_by(command: &ClientCommand) -> Option<Stopped> {
             | WorkloadCommand::Rollback { workload, wait: true, .. } => group(workload),
             WorkloadCommand::Restart { workload: None, dry_run: false, .. }
             | WorkloadCommand::GiveBack(_) => Some(Stopped::Any),
-            WorkloadCommand::Apply(args) if args.wait => Some(Stopped::Any),
+            WorkloadCommand::Apply(args) if args.wait => Some(Stopped::Changed),
             _ => None,
         },
         ClientCommand::Node(NodeCommand::Drain { no_wait: false, .. })
@@ -52,16 +54,25 @@ pub async fn run_and_report(session: &Session, command: ClientCommand) -> Result
     let request = WatchEventsRequest { since, ..WatchEventsRequest::default() };
     // Without an agent, the command reports that, or an error in its files.
     let Ok(client) = session.connect().await else { return command.run(session).await };
-    let earlier = kills(&client, request).await.unwrap_or_default();
+    let earlier = events(&client, request).await.unwrap_or_default();
     let code = command.run(session).await?;
 
     let after_index = earlier.last().map_or(0, |event| event.index);
-    let mut found = kills(&client, WatchEventsRequest { after_index, ..request }).await?;
-    if let Stopped::Group(name) = stopped
-        && found.iter().any(|event| event.subject != name)
-    {
-        let group = client.follow_workload(&name).await?.group;
-        found.retain(|event| event.subject == name || group.contains(&event.subject));
+    let later = events(&client, WatchEventsRequest { after_index, ..request }).await?;
+    let mut found = Vec::new();
+    for kill in later.iter().filter(|event| is_kill(event)) {
+        let is_meant = |name: &String| match &stopped {
+            Stopped::Group(meant) => name == meant,
+            Stopped::Changed => later
+                .iter()
+                .any(|event| event.r#type() == EventType::WorkloadApplied && event.subject == *name),
+            Stopped::Any => true,
+        };
+        // A workload that is gone has no group.
+        let group = async || client.follow_workload(&kill.subject).await.unwrap_or_default().group;
+        if is_meant(&kill.subject) || group().await.iter().any(is_meant) {
+            found.push(kill);
+        }
     }
     if found.is_empty() {
         return Ok(code);
@@ -73,9 +84,11 @@ pub async fn run_and_report(session: &Session, command: ClientCommand) -> Result
     )))
 }
 
-async fn kills(client: &CliClient, request: WatchEventsRequest) -> Result<Vec<Event>, CliError> {
+async fn events(client: &CliClient, request: WatchEventsRequest) -> Result<Vec<Event>, CliError> {
     let answers: Vec<_> = client.watch_events(request).await?.try_collect().await?;
-    let is_kill =
-        |event: &Event| facts::text(&event.summary, event.summary_fact.as_ref()).has(records::KILLED_AT_STOP);
-    Ok(answers.into_iter().filter_map(|answer| answer.event).filter(is_kill).collect())
+    Ok(answers.into_iter().filter_map(|answer| answer.event).collect())
+}
+
+fn is_kill(event: &Event) -> bool {
+    facts::text(&event.summary, event.summary_fact.as_ref()).has(records::KILLED_AT_STOP)
 }
