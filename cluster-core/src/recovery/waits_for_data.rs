@@ -7,7 +7,7 @@ use crate::{
     ledger::{DataPlace, Ledger, Slot, Wait, Workload},
     text::{
         Text,
-        catalogue::{instances, volumes},
+        catalogue::{general, instances, volumes},
     },
     time::{WallTime, date_and_time, from_to},
 };
@@ -91,7 +91,8 @@ pub fn why_it_cant_leave(ledger: &Ledger, workload: &Workload, index: u32) -> Op
         BeforeMove::Returned => Some(instances::MOVE_FAILED.with(&[&workload.spec.name])),
         BeforeMove::Unmovable => {
             let home = workload.directory.as_ref()?;
-            Some(volumes::DIRECTORY_STAYS.with(&[&workload.spec.name, &home.host, &home.path]))
+            let stays = volumes::DIRECTORY_STAYS.with(&[&workload.spec.name, &home.host, &home.path]);
+            Some(general::REMARK.with(&[&stays, &volumes::NO_COPIES_WHILE_DRAINED.with(&[&home.host])]))
         }
         BeforeMove::Nothing | BeforeMove::Wait | BeforeMove::Recent(_) => None,
     }

@@ -233,8 +233,11 @@ fn workload(name: &str, section: &Section<'_>, file: &Path, mistakes: &mut Mista
         let what = "the limits of services are in the Compose file; cpu and memory only choose the node";
         mistakes.add(section.bad("resources", what));
     }
-    let no_data = section.text("data").is_ok_and(|text| text.as_deref() == Some("none"));
-    if no_data && is_project {
+    let word = section.text("data").ok().flatten();
+    let no_data = word.is_some();
+    if word.is_some_and(|word| word != "none") {
+        mistakes.add(section.bad("data", "write a table, such as { path = \"/srv/shop\" }, or \"none\""));
+    } else if no_data && is_project {
         mistakes.add(
             section.bad("data", "a Compose project always has data; use data.ignore for what needn't move"),
         );

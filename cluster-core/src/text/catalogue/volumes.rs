@@ -146,4 +146,5 @@ templates! {
         add the directory to data.ignore"
     4390 LINK_OUT_OF_DATA "{0} is a symbolic link to {1}, which isn't replicated or backed up; replace the link with \
         the data, or add the target to data.also or data.ignore"
+    4391 NO_COPIES_WHILE_DRAINED "for data.copies, run `holdfast node undrain {0}` first"
 }
