@@ -69,7 +69,12 @@ impl Ledger {
             self.secrets.suspend_rotation(workload);
             self.note_left_database(name);
             self.end_volume(name, VolumeEnd::Deleted);
-            self.workloads.remove(name);
+            if let Some(removed) = self.workloads.remove(name)
+                && removed.spec.compose().is_some()
+                && self.has(Feature::SafeDefaults)
+            {
+                self.delete_secrets_of_project(&removed);
+            }
             slots.into_iter().for_each(|(index, slot)| self.retire_data(name, index, slot));
             self.retire_volume(entry, name);
         }

@@ -5,6 +5,7 @@ use crate::{
         AlertingConfig, Feature, FileSpec, Ledger, Placement, Reload, Secret, SecretRef, Setting, Workload,
         WorkloadSpec, apply::Entry,
     },
+    limits::PROJECT_SECRET_PREFIX,
     text::catalogue::secrets,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -105,6 +106,20 @@ impl Ledger {
             }
         }
         users
+    }
+
+    /// Deletes the secrets in which the versions of a removed Compose project were stored.
+    pub(in crate::ledger) fn delete_secrets_of_project(&mut self, removed: &Workload) {
+        let versions = removed.versions.iter().filter_map(|version| version.spec.as_deref());
+        let projects = versions.chain([&removed.spec]).filter(|spec| spec.compose().is_some());
+        let users = self.users_of_secrets();
+        let unused: Vec<&str> = projects
+            .flat_map(WorkloadSpec::secret_names)
+            .filter(|name| name.starts_with(PROJECT_SECRET_PREFIX) && !users.contains_key(name))
+            .collect();
+        for name in unused {
+            self.secrets.values.remove(name);
+        }
     }
 
     /// Whether the instance may have got the secret before it was last set.

@@ -6,7 +6,7 @@ use super::{
     secrets::{KEY, last_good, newest, running_at, set},
 };
 use crate::ledger::{
-    FileSource, FileSpec, READY_CHECK, Report,
+    Body, FileSource, FileSpec, READY_CHECK, Report, SecretChange,
     ServiceState::{self, Completed, Healthy, Restarting, Running, Starting},
     ServiceStatus, WorkloadSpec,
 };
@@ -278,4 +278,19 @@ fn a_failing_project_goes_back_through_all_values_that_were_not_proven() {
         play.report("db", 0, Report::SecretsLoaded { through: kept.through });
         report_containers(&mut play, &[(Running, 0)]);
     }
+}
+
+#[test]
+fn a_deleted_project_takes_only_its_own_secrets_with_it() {
+    let mut play = running_at(6, with_password("one"));
+    for name in ["compose.db.1", "compose.db.2"] {
+        let change = SecretChange::Set { name: name.into(), key: KEY, sealed: [1].into(), refresh: false };
+        play.commit(Body::SecretChanged(change));
+        let mut spec = with_password("one");
+        spec.files.insert("/run/project".to_owned(), FileSpec::new(FileSource::Secret(name.into())));
+        play.apply(vec![spec]);
+    }
+    play.commit(Body::WorkloadDeleted { name: "db".to_owned() });
+    play.run(10_000);
+    assert_eq!(Vec::from_iter(play.ledger.secrets.values.keys()), ["db"]);
 }
