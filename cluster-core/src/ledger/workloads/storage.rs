@@ -164,6 +164,23 @@ impl Storage {
         }
     }
 
+    /// For an operator's rollback: stays with a repository that has another password than the earlier one. The earlier one
+    /// may have none, or its secret may have changed since.
+    pub fn keep_repositories_of(&mut self, present: &Self) {
+        if let Some((own, present)) = self.backup_mut().zip(present.backup())
+            && own.password != present.password
+        {
+            own.to.clone_from(&present.to);
+        }
+        let own = self.postgresql_mut().and_then(|database| database.archive.as_mut());
+        if let Some((own, present)) =
+            own.zip(present.postgresql().and_then(|database| database.archive.as_ref()))
+            && own.password != present.password
+        {
+            own.clone_from(present);
+        }
+    }
+
     /// For a rollback: takes what protects the existing backups from `present`. Those are the passwords, and a longer retention.
     pub fn keep_backups_of(&mut self, present: &Self) {
         if let Some((own, present)) = self.backup_mut().zip(present.backup()).filter(|(a, b)| a.to == b.to) {

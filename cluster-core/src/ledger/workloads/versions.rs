@@ -155,6 +155,9 @@ impl Ledger {
         }
         let (version, mut spec) = (found.version, found.spec.as_deref().expect("it differs").clone());
         if Feature::BackupPasswords.is_in(entry.level) {
+            if failed.is_none() {
+                spec.storage.keep_repositories_of(&workload.spec.storage);
+            }
             spec.storage.keep_backups_of(&workload.spec.storage);
         }
         // The leader's rollback isn't refused. The hosts find out if two workloads have one address then.
