@@ -3,7 +3,7 @@
 use super::Database;
 use crate::{
     ids::NodeId,
-    ledger::ServerSoftware,
+    ledger::{Feature, ServerSoftware},
     text::{Text, catalogue::databases},
 };
 
@@ -44,6 +44,12 @@ impl Database<'_> {
         let extensions = lacking.map(|(node, software)| {
             databases::EXTENSIONS_MISSING.with(&[&name, node, &software.missing_extensions])
         });
-        releases.into_iter().chain(collations).chain(extensions).collect()
+        // A server that runs since before the upgrade to feature level 6.
+        let silent =
+            known.iter().filter(|(_, software)| software.logins.is_none() && !software.release.is_empty());
+        let silent: Vec<&String> = silent.map(|(node, _)| node).collect();
+        let logins = (self.ledger.has(Feature::SafeDefaults) && known.len() > 1 && !silent.is_empty())
+            .then(|| databases::LOGINS_UNKNOWN.with(&[&name, &Text::names(&silent)]));
+        releases.into_iter().chain(collations).chain(extensions).chain(logins).collect()
     }
 }

@@ -113,6 +113,7 @@ fn hosts_with_different_software_are_named() {
         let software = ServerSoftware {
             release: release.to_owned(),
             collation: "glibc 2.36".to_owned(),
+            logins: Some(1),
             ..ServerSoftware::default()
         };
         story.amends(node, |report| report.software = Some(Box::new(software)));
@@ -120,6 +121,20 @@ fn hosts_with_different_software_are_named() {
     let differences = story.database().differences();
     assert!(matches!(&differences[..], [only] if only.contains("(n1: 15.8, n2: 15.9)")), "{differences:?}");
     assert_eq!(story.database().troubles(), []);
+}
+
+#[test]
+fn servers_that_report_no_login_rules_are_named() {
+    let mut story = Story::whole(|_| ());
+    for (node, logins) in [("n1", None), ("n2", Some(1))] {
+        let software = ServerSoftware { release: "15.8".to_owned(), logins, ..ServerSoftware::default() };
+        story.amends(node, |report| report.software = Some(Box::new(software)));
+    }
+    let differences = story.database().differences();
+    assert!(
+        matches!(&differences[..], [only] if only.contains("on n1 can't be compared")),
+        "{differences:?}"
+    );
 }
 
 fn restore_of_latest() -> Story {

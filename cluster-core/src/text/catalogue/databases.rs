@@ -49,4 +49,6 @@ templates! {
         continues with them"
     6537 RESTORE_UNDER_WAY "{0} is being restored; wait until that is done, or run `holdfast backup cancel {0}`"
     6538 ONLY_RESERVES "the standbys of {0} are in reserve, so name one with --to"
+    6539 LOGINS_UNKNOWN "the login rules of {0} on {1} can't be compared yet, so a failover might undo one; run \
+        `holdfast workload restart {0}`"
 }

@@ -222,8 +222,9 @@ templates! {
         secret set backup-password`, keep a copy outside the cluster, and run `{1}`."
     2174 FORMER_PASSWORD "The backups of {0} still have their former password. Run `{1}`."
     2175 ARCHIVE_NOT_ENCRYPTED "The archive of {0} isn't encrypted. Choose a password with `holdfast secret set \
-        backup-password`, keep a copy outside the cluster, and apply the workload with a new `archive.to`. Or accept \
-        this with `archive.password = \"none\"`."
+        backup-password`, keep a copy outside the cluster, and apply the workload with a new `archive.to`. Earlier \
+        times are then only in the former archive, which stays readable until you delete it. Or accept this with \
+        `archive.password = \"none\"`."
     2176 SHORT_RETENTION "The backups of {0} have the short retention of release 0.4. To also keep daily, weekly and \
         monthly snapshots, apply the file again."
     2177 SHORT_LEDGER_RETENTION "Only the newest backups of the ledger are kept. To also keep daily, weekly and \

@@ -21,6 +21,13 @@ pub fn has_only_archive(ledger: &Ledger, name: &str) -> bool {
         .is_some_and(|database| database.spec.archive.is_some() && database.spec.backup.is_none())
 }
 
+/// The archive has the commits since the newest snapshot, and no server may have them.
+fn is_down_with_archive(ledger: &Ledger, name: &str) -> bool {
+    Database::named(ledger, name).is_some_and(|database| {
+        database.spec.archive.is_some() && database.leading().is_none() && !database.workload.stopped
+    })
+}
+
 /// A repository is encrypted from its beginning, or never. A change that repairs a failing archive passes.
 pub fn check_encryption(ledger: &Ledger, spec: &WorkloadSpec) -> Result<(), Status> {
     let changes_it = || {
@@ -59,7 +66,9 @@ pub fn restore_order(
         ),
         (Some(point), None) if point.accept_loss => RestorePoint::BeforeGap,
         (Some(_), None) => RestorePoint::Latest,
-        (None, None) if has_only_archive(ledger, name) => RestorePoint::Latest,
+        (None, None) if has_only_archive(ledger, name) || is_down_with_archive(ledger, name) => {
+            RestorePoint::Latest
+        }
         (None, _) => return Ok(None),
     };
     let database = Database::named(ledger, name).filter(|database| database.spec.archive.is_some());

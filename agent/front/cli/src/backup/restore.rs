@@ -52,8 +52,10 @@ pub struct RestoreArgs {
 
 pub async fn restore(session: &Session, client: &CliClient, args: RestoreArgs) -> Result<u8, CliError> {
     let found = archive::once_read(client, args.workload.clone()).await?;
-    let has_only_archive = archive::of(&found).is_some() && !archive::has_snapshots(&found);
-    if args.at.is_some() || args.beside.is_some() || (has_only_archive && args.snapshot.is_none()) {
+    let is_down =
+        !found.stopped && found.database.as_ref().is_some_and(|database| database.primary.is_none());
+    let needs_archive = archive::of(&found).is_some() && (is_down || !archive::has_snapshots(&found));
+    if args.at.is_some() || args.beside.is_some() || (needs_archive && args.snapshot.is_none()) {
         return restore_archive(session, client, &found, args).await.map(|()| 0);
     }
     let RestoreArgs { workload: name, snapshot, index, yes, no_wait, .. } = args;

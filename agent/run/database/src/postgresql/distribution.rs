@@ -19,6 +19,7 @@ use std::{
 
 const CLUSTERS: &str = "/etc/postgresql";
 const MAIN_FILE: &str = "postgresql.conf";
+const LOGIN_RULES: &str = "pg_hba.conf";
 /// Debian's tools know no cluster whose main file has this name.
 const UNLISTED_FILE: &str = "postgresql.conf.before-holdfast";
 const USUAL_PORT: u16 = 5432;
@@ -83,6 +84,14 @@ impl Cluster {
 
     pub fn main_file(&self) -> PathBuf {
         main_file_in(&self.dir)
+    }
+
+    /// The package's file of login rules, if somebody has edited it instead of the one in the data directory.
+    pub fn ignored_login_rules(&self) -> Option<PathBuf> {
+        let [ignored, used] = [&self.dir, &self.data].map(|dir| dir.join(LOGIN_RULES));
+        // A restore keeps the time of the last modification, but not that of the last change.
+        let is_newer = ignored.metadata().ok()?.mtime() > used.metadata().ok()?.ctime();
+        (is_newer && fs::read(&ignored).ok()? != fs::read(&used).ok()?).then_some(ignored)
     }
 
     /// Only for Debian, where the directory above the settings is named after the version.
@@ -275,6 +284,23 @@ mod tests {
         assert!(is_listed("15"), "its workload is deleted");
         fs::write(data.join(LockFile::NAME), "0\n/data\n0\n5433\n").unwrap();
         assert!(!is_listed("15"), "it runs on another port");
+    }
+
+    #[test]
+    fn a_later_edit_of_the_login_rules_of_the_package_is_found() {
+        let root = tempfile::tempdir().unwrap();
+        let (dir, data) = (root.path().join("etc"), root.path().to_owned());
+        fs::create_dir(&dir).unwrap();
+        fs::write(data.join(LOGIN_RULES), "trust").unwrap();
+        let cluster = Cluster { dir: dir.clone(), data, port: None, package: Package::Debian };
+        let (now, hour) = (std::time::SystemTime::now(), std::time::Duration::from_secs(3_600));
+        let is_found = |(rules, at): (&str, _)| {
+            fs::write(dir.join(LOGIN_RULES), rules).unwrap();
+            fs::File::open(dir.join(LOGIN_RULES)).unwrap().set_modified(at).unwrap();
+            cluster.ignored_login_rules().is_some()
+        };
+        let edits = [("reject", now - hour), ("trust", now + hour), ("reject", now + hour)];
+        assert_eq!(edits.map(is_found), [false, false, true]);
     }
 
     #[test]

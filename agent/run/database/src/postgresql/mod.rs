@@ -291,6 +291,7 @@ impl Engine for Postgresql {
         problems.extend(self.primary.iter().flat_map(Primary::problems));
         problems.extend(self.standby.problem());
         problems.extend(self.restores.problem());
+        problems.extend(self.software.problem(&self.host));
         problems.extend(self.config.problems(&self.message.orders.spec));
         let is_making_accounts = self.primary.as_ref().is_some_and(Primary::is_making_accounts);
         Condition {

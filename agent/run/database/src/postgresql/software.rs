@@ -1,20 +1,29 @@
-//! Finds out what must be the same on all hosts of a database.
+//! Examines the packages of a database's host: what must be the same on all hosts, and settings that have no effect.
 
 use super::{
+    distribution::Cluster,
     host::Host,
     process,
     session::{Session, SessionError},
 };
 use crate::background::Task;
 use cluster_core::ledger::ServerSoftware;
-use std::{collections::BTreeSet, path::Path, time::Duration};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 const LOOK_EVERY: Duration = Duration::from_secs(300);
+const COMPARE_RULES_EVERY: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub struct Software {
     task: Task<Result<ServerSoftware, SessionError>>,
     pub known: ServerSoftware,
+    /// The package's file of login rules, if it has an edit that has no effect.
+    ignored_rules: Option<PathBuf>,
+    rules_task: Task<Option<PathBuf>>,
 }
 
 impl Software {
@@ -27,6 +36,18 @@ impl Software {
         if let Some(Ok(found)) = self.task.result() {
             self.known = found;
         }
+        if self.rules_task.is_due(COMPARE_RULES_EVERY) {
+            let data = host.path.clone();
+            self.rules_task.start(move || Cluster::with_data(&data)?.ignored_login_rules());
+        }
+        if let Some(found) = self.rules_task.result() {
+            self.ignored_rules = found;
+        }
+    }
+
+    pub fn problem(&self, host: &Host) -> Option<String> {
+        let (ignored, data) = (self.ignored_rules.as_ref()?.display(), host.path.display());
+        Some(format!("an edit of {ignored} has no effect; make it in {data}/pg_hba.conf on each host"))
     }
 }
 
