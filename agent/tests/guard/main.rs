@@ -291,7 +291,7 @@ async fn a_failed_start_names_the_key_and_what_to_do() {
         (missing, vec!["workload.web.exec.command", "/no/such/program", "isn't on this node"]),
         (unfound, vec!["workload.web.exec.command", "no-such-program", "isn't on this node"]),
         (closed, vec!["workload.web.exec.command", &plain, "chmod +x"]),
-        (rig.spec(&["/bin/sleep 100"]), vec![r#"["/bin/sleep", "100"]"#]),
+        (rig.spec(&["/bin/sleep 100"]), vec![r#"["/bin/sleep", …]"#]),
         (dir, vec!["workload.web.exec.working_dir", "/no/such/dir"]),
         (user, vec!["workload.web.exec.user", "no-such-user"]),
         (name, vec!["../../etc"]),
