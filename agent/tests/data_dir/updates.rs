@@ -36,8 +36,8 @@ fn a_failing_update_is_rolled_back_unless_it_has_changed_the_data() {
     assert!(status.contains("app/schema") && status.contains("holdfast workload rollback app"), "{status}");
     assert_eq!(host.read("seen"), "1\n1\n");
 
-    host.ask(&["workload", "rollback", "app"]);
-    host.until("the operator's rollback", |host| host.read("seen") == "1\n1\n2\n");
+    host.ask(&["workload", "rollback", "app", "--wait"]);
+    assert_eq!(host.read("seen"), "1\n1\n2\n");
 }
 
 #[test]

@@ -4,6 +4,7 @@ use super::{Protection, Protections, Reporting, State, Survey, ZoneLoss};
 use crate::{
     database::{Database, volume::Volume},
     ledger::{Concern, HostObservation, Ledger, NodeState, Workload},
+    recovery::may_hold_rollback,
     rehearsal,
     text::{
         Text,
@@ -100,9 +101,13 @@ impl<'l> Notes<'l> {
                 || (names_hosts && matches!(one.concern, Concern::StartProblem | Concern::AddressDenied))
         };
         let mut observed = self.observed.get(workload).cloned().unwrap_or_default();
-        observed.retain(|(_, one)| !is_reason(one));
-        observed.sort_by_key(|(_, one)| one.concern);
         let known = self.ledger.workloads.get(workload);
+        let is_outdated = |one: &HostObservation| {
+            one.concern == Concern::ChangedData
+                && known.is_none_or(|known| !may_hold_rollback(self.ledger, known))
+        };
+        observed.retain(|(_, one)| !is_reason(one) && !is_outdated(one));
+        observed.sort_by_key(|(_, one)| one.concern);
         let failures =
             known.filter(|_| !names_hosts).into_iter().flat_map(|one| rehearsal::failures(self.ledger, one));
         let failures =

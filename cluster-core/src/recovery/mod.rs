@@ -67,6 +67,7 @@ use slot_needs::Need;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use away::lease_for;
+pub use updates::may_hold_rollback;
 
 /// A proposal that the ledger doesn't show after this time is repeated. The ledger refuses the second of two.
 pub const PROPOSE_AGAIN: Duration = Duration::from_secs(1);

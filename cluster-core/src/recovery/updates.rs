@@ -147,6 +147,23 @@ impl Round<'_, '_> {
     }
 }
 
+/// Whether the version of the present update has failed itself, and may have changed the data. What hosts say about the
+/// data may still refer to a former update.
+#[must_use]
+pub fn may_hold_rollback(ledger: &Ledger, workload: &Workload) -> bool {
+    let Some(update) = workload.update.filter(|_| workload.may_migrate_data()) else { return false };
+    let has_failed = |slot: &Slot| {
+        let failure = slot.failure.and_then(|id| ledger.failures.get(&id));
+        let is_new = failure.is_some_and(|failure| failure.declared_at >= update.since);
+        match &slot.placement {
+            Some(placement) if workload.is_outdated(placement) => false,
+            Some(placement) if placement.restarts > 0 || workload.failing_services().next().is_some() => true,
+            _ => is_new || ended_early(workload, slot) || failed(ledger, workload, slot, update).is_some(),
+        }
+    };
+    workload.slots.values().any(has_failed)
+}
+
 /// Whether new code has been started on data, and its host doesn't say that the data is unchanged.
 fn has_suspect_data(ledger: &Ledger, workload: &Workload, update: Update) -> bool {
     let has_started = |slot: &&Slot| match &slot.placement {
