@@ -119,11 +119,16 @@ fn a_rollback_keeps_the_password_and_the_longer_retention() {
 
 #[test]
 fn a_rollback_returns_only_to_a_repository_with_the_same_password() {
-    for (password, expected) in [("a", TO), ("b", "/mnt/new")] {
+    for (password, is_set_again, expected) in
+        [("a", false, TO), ("b", false, "/mnt/new"), ("a", true, "/mnt/new")]
+    {
         let mut script = backed_up(secret("a"));
         let mut moved = shop(secret(password), 100);
         moved.storage.backup_mut().unwrap().to = "/mnt/new".to_owned();
         script.apply(moved);
+        if is_set_again {
+            set(&mut script, password, b"another");
+        }
         script.ok(Body::WorkloadRolledBack { name: "shop".to_owned(), to: None, failed: None });
         let backup = script.ledger.workloads["shop"].spec.storage.backup().unwrap();
         assert_eq!((backup.to.as_str(), &backup.password), (expected, &secret(password)));

@@ -1,7 +1,7 @@
 //! Where a workload keeps its data.
 
 use super::spec::DataSpec;
-use crate::ledger::{BackupSpec, DatabaseSpec, VolumeSpec};
+use crate::ledger::{BackupSpec, DatabaseSpec, Secret, VolumeSpec};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Storage {
@@ -166,18 +166,22 @@ impl Storage {
 
     /// For an operator's rollback: stays with a repository that has another password than the earlier one. The earlier one
     /// may have none, or its secret may have changed since.
-    pub fn keep_repositories_of(&mut self, present: &Self) {
+    pub fn keep_repositories_of(&mut self, present: &Self, has_changed: impl Fn(&Secret) -> bool) {
+        let differs =
+            |own: &Option<Secret>, present: &Option<Secret>| own != present || own.iter().any(&has_changed);
         if let Some((own, present)) = self.backup_mut().zip(present.backup())
-            && own.password != present.password
+            && differs(&own.password, &present.password)
         {
             own.to.clone_from(&present.to);
         }
         let own = self.postgresql_mut().and_then(|database| database.archive.as_mut());
         if let Some((own, present)) =
             own.zip(present.postgresql().and_then(|database| database.archive.as_ref()))
-            && own.password != present.password
+            && differs(&own.password, &present.password)
         {
-            own.clone_from(present);
+            own.to.clone_from(&present.to);
+            own.password.clone_from(&present.password);
+            own.no_password = present.no_password;
         }
     }
 

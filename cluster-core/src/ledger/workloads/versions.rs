@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     ledger::{
-        EventType, FailedUpdate, Feature, Ledger, RejectionReason, Reply, VersionPlace,
+        EventType, FailedUpdate, Feature, Ledger, RejectionReason, Reply, Secret, VersionPlace,
         apply::{Entry, Outcome, reject},
     },
     limits::{SENTENCE_BYTES, SPECS_BYTES, VERSIONS_MAX},
@@ -132,7 +132,8 @@ impl Ledger {
         failed: Option<&FailedUpdate>,
     ) -> Outcome {
         self.check_not_volume(name)?;
-        let workload = self.workload_mut(name)?;
+        self.workload_mut(name)?;
+        let workload = &self.workloads[name];
         let current = workload.version;
         if let Some(failed) = failed
             && workload.update.is_none_or(|update| update.version != failed.version)
@@ -156,7 +157,10 @@ impl Ledger {
         let (version, mut spec) = (found.version, found.spec.as_deref().expect("it differs").clone());
         if Feature::BackupPasswords.is_in(entry.level) {
             if failed.is_none() {
-                spec.storage.keep_repositories_of(&workload.spec.storage);
+                let stored = |secret: &Secret| self.secrets.values.get(secret.name()?);
+                let has_changed =
+                    |secret: &Secret| stored(secret).is_some_and(|stored| stored.version > version);
+                spec.storage.keep_repositories_of(&workload.spec.storage, has_changed);
             }
             spec.storage.keep_backups_of(&workload.spec.storage);
         }
