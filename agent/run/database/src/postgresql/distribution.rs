@@ -1,7 +1,7 @@
 //! The servers that the units of .deb and RPM packages start.
 
 use super::{
-    config::parse::Reader,
+    config::{logins, parse::Reader},
     control::LockFile,
     error::{Error, Result},
     files::{GENERATION, has_version},
@@ -91,7 +91,8 @@ impl Cluster {
         let [ignored, used] = [&self.dir, &self.data].map(|dir| dir.join(LOGIN_RULES));
         // A restore keeps the time of the last modification, but not that of the last change.
         let is_newer = ignored.metadata().ok()?.mtime() > used.metadata().ok()?.ctime();
-        (is_newer && fs::read(&ignored).ok()? != fs::read(&used).ok()?).then_some(ignored)
+        let rules = |file| logins::read(&mut Reader::default(), file);
+        (is_newer && rules(&ignored) != rules(&used)).then(|| ignored.clone())
     }
 
     /// Only for Debian, where the directory above the settings is named after the version.
@@ -299,7 +300,7 @@ mod tests {
             fs::File::open(dir.join(LOGIN_RULES)).unwrap().set_modified(at).unwrap();
             cluster.ignored_login_rules().is_some()
         };
-        let edits = [("reject", now - hour), ("trust", now + hour), ("reject", now + hour)];
+        let edits = [("reject", now - hour), ("# a comment\ntrust  \n", now + hour), ("reject", now + hour)];
         assert_eq!(edits.map(is_found), [false, false, true]);
     }
 
