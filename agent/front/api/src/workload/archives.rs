@@ -106,3 +106,26 @@ fn check_time(database: &Database<'_>, time: WallTime, now: WallTime) -> Result<
         _ => Ok(()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_config::workload::{message::from_wire, parse};
+    use holdfast_node::testing::TestCluster;
+
+    #[test]
+    fn a_database_that_is_down_gets_its_archive_unless_a_snapshot_is_named() {
+        let file = "[workload.db.postgresql]\nversion = 15\n\
+                    backup = { to = '/mnt/a', password = 'none' }\narchive = { to = '/mnt/a', password = 'none' }";
+        let specs = parse("db.toml", file).unwrap().iter().map(|spec| from_wire(spec).unwrap()).collect();
+        let mut cluster = TestCluster::founded();
+        cluster.play(Body::WorkloadsApplied { specs, if_version: None });
+        let order = |snapshot: Option<&str>| {
+            let (name, snapshot) = ("db".to_owned(), snapshot.map(str::to_owned));
+            let request = v1::RestoreWorkloadRequest { name, snapshot, ..Default::default() };
+            restore_order(&cluster.ledger, &request, WallTime(0)).unwrap()
+        };
+        assert_eq!(order(None), Some(ordered("db", ArchiveOrder::Restore(RestorePoint::Latest))));
+        assert_eq!(order(Some("4f2a")), None);
+    }
+}
