@@ -158,7 +158,14 @@ pub fn may_hold_rollback(ledger: &Ledger, workload: &Workload) -> bool {
         match &slot.placement {
             Some(placement) if workload.is_outdated(placement) => false,
             Some(placement) if placement.restarts > 0 || workload.failing_services().next().is_some() => true,
-            _ => is_new || ended_early(workload, slot) || failed(ledger, workload, slot, update).is_some(),
+            Some(_) => is_new || ended_early(workload, slot),
+            // The failure may have been open since an earlier version.
+            None => {
+                let mut steps = failure.into_iter().flat_map(|failure| &failure.steps);
+                let gave_up =
+                    slot.last == InstanceState::Failed && steps.any(|step| step.started_at >= update.since);
+                is_new || gave_up || ended_early(workload, slot)
+            }
         }
     };
     workload.slots.values().any(has_failed)
