@@ -44,7 +44,7 @@ impl Database<'_> {
         let extensions = lacking.map(|(node, software)| {
             databases::EXTENSIONS_MISSING.with(&[&name, node, &software.missing_extensions])
         });
-        // A server that runs since before the upgrade to feature level 6.
+        // Servers that release 0.4 has started report no checksum of their login rules.
         let silent =
             known.iter().filter(|(_, software)| software.logins.is_none() && !software.release.is_empty());
         let silent: Vec<&String> = silent.map(|(node, _)| node).collect();

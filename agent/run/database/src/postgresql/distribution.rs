@@ -86,7 +86,7 @@ impl Cluster {
         main_file_in(&self.dir)
     }
 
-    /// The package's file of login rules, if somebody has edited it instead of the one in the data directory.
+    /// Debian's `pg_hba.conf`, if it was edited instead of the one in the data directory, which the server reads.
     pub fn ignored_login_rules(&self) -> Option<PathBuf> {
         let [ignored, used] = [&self.dir, &self.data].map(|dir| dir.join(LOGIN_RULES));
         // A restore keeps the time of the last modification, but not that of the last change.

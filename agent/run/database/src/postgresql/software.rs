@@ -21,7 +21,7 @@ const COMPARE_RULES_EVERY: Duration = Duration::from_secs(10);
 pub struct Software {
     task: Task<Result<ServerSoftware, SessionError>>,
     pub known: ServerSoftware,
-    /// The package's file of login rules, if it has an edit that has no effect.
+    /// Debian's `pg_hba.conf`, if it has an edit that the server doesn't read.
     ignored_rules: Option<PathBuf>,
     rules_task: Task<Option<PathBuf>>,
 }
