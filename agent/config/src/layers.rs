@@ -58,6 +58,7 @@ const KEYS: &[(&str, Shape)] = &[
     ("tls.ca", Shape::Text),
     ("tls.cert", Shape::Text),
     ("tls.key", Shape::Text),
+    ("tls.trust_all", Shape::Switch),
     ("logs.files", Shape::List),
     ("logs.rules", Shape::Text),
     ("last_resort.command", Shape::List),

@@ -34,7 +34,7 @@ const OFTEN_FOR: Duration = Duration::from_secs(3_600);
 /// that two such hosts don't both end.
 const CONFIRM_AFTER_MS: std::ops::Range<u64> = 6_000..12_000;
 
-/// For so long after a start at another address or under another name, a refusal of the members marks a copy.
+/// For so long after a start at another address or under another name, the directory is suspected of being a copy.
 const NEW_PLACE_FOR_MS: u64 = 600_000;
 
 pub struct CopyCheck {
@@ -61,6 +61,11 @@ pub fn copy_error(name: &str, data_dir: &Path, original: &Original) -> AgentErro
 fn is_of_this_host(address: &str) -> Option<bool> {
     let ip = address.parse::<SocketAddr>().ok()?.ip();
     Some(UdpSocket::bind((ip, 0)).is_ok())
+}
+
+fn has_new_place(record: &HostRecord) -> bool {
+    let now = clock::wall();
+    record.earlier.iter().any(|earlier| now.0.saturating_sub(earlier.left_at_ms) < NEW_PLACE_FOR_MS)
 }
 
 /// Shows the original this copy's record. The members have that record, and ignore the original until it has refuted it
@@ -132,11 +137,20 @@ impl CopyCheck {
         self.ask_at_start(base.local.timing.answer_within).await
     }
 
+    /// Whether an original that didn't answer may still hold this node's leases. The copy of the only voter is a cluster
+    /// of its own, whose leases prove nothing about the original.
+    #[must_use]
+    pub fn may_be_clone(&self, base: &Base) -> bool {
+        let is_only_voter =
+            matches!(base.consensus.status().voters[..], [(id, _)] if id == self.identity.node);
+        let lacks_address = is_of_this_host(&self.own_address()) == Some(false);
+        !is_only_voter && (lacks_address || self.record.as_ref().is_some_and(has_new_place))
+    }
+
     /// The members hear another process of this node. If the directory has just changed its place, it is the copy. It must
     /// not try again and again, because it would get in as soon as the original is cut off for a moment.
     pub async fn refused(&mut self) -> Option<Original> {
-        let (mut record, now) = (self.record.clone()?, clock::wall());
-        record.earlier.iter().find(|earlier| now.0.saturating_sub(earlier.left_at_ms) < NEW_PLACE_FOR_MS)?;
+        let mut record = self.record.clone().filter(has_new_place)?;
         record.original = Some(Original { address: String::new(), copy_has_run: false });
         self.save(&record).await;
         self.record.insert(record).original.clone()

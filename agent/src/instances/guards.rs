@@ -136,8 +136,8 @@ impl Guards {
     }
 }
 
-/// The event for an instance that an earlier agent has left.
-pub(super) fn found(adopted: Adopted) -> Event<'static> {
+/// The event for an instance that an earlier agent has left. `may_be_clone`: this host, in the boot `boot`.
+pub(super) fn found(adopted: Adopted, boot: BootId, may_be_clone: bool) -> Event<'static> {
     match adopted {
         Adopted::Instance(spec) => {
             let (workload, instance) = (&spec.workload, spec.instance);
@@ -151,7 +151,9 @@ pub(super) fn found(adopted: Adopted) -> Event<'static> {
                 completes: spec.completes,
             };
             let key = (workload.clone(), spec.index);
-            Event::Found(instance, Found::InSlot { key, placement, pauses_without: spec.pauses_without() })
+            let pauses_without = spec.pauses_without();
+            let may_run_elsewhere = may_be_clone && spec.boot != boot;
+            Event::Found(instance, Found::InSlot { key, placement, pauses_without, may_run_elsewhere })
         }
         Adopted::Surplus(spec) => {
             let (workload, instance) = (&spec.workload, spec.instance);

@@ -16,7 +16,7 @@ mod stored;
 mod supervision;
 mod tasks;
 
-pub use tasks::{Certificates, start};
+pub use tasks::{Certificates, Inheritance, start};
 
 use cluster_core::{
     host::{Event, Findings, Host, Now},

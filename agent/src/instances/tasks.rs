@@ -42,6 +42,13 @@ pub struct Certificates {
     pub of_databases: watch::Receiver<holdfast_access::database_certificates::Certificates>,
 }
 
+/// What earlier agents have left in the data directory.
+pub struct Inheritance {
+    pub adopted: Vec<Adopted>,
+    /// Whether the directory may be a copy from a host that still runs.
+    pub may_be_clone: bool,
+}
+
 /// Returns the component of the event loop, and what this host can run.
 pub fn start(
     tasks: &mut JoinSet<()>,
@@ -50,7 +57,7 @@ pub fn start(
     certificates: Certificates,
     rules: Arc<Rules>,
     observer: InstanceLinks,
-    adopted: Vec<Adopted>,
+    Inheritance { adopted, may_be_clone }: Inheritance,
 ) -> Result<(Instances, watch::Receiver<Abilities>), AgentError> {
     let (local, guards) = (&base.local, base.supervisor.dir());
     let (ended, stored) = (EndedGenerations::open(guards)?, StoredPlacements::open(guards));
@@ -134,7 +141,7 @@ pub fn start(
         observed: observer.observed,
     };
     for found in adopted {
-        instances.step(clock::raw(), guards::found(found));
+        instances.step(clock::raw(), guards::found(found, base.boot, may_be_clone));
     }
     let starting = instances.supervision.clients.starting();
     base.relay(tasks, check_results, move |checked| Input::Checked(starting.excuse(checked)));

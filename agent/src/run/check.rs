@@ -35,7 +35,7 @@ pub fn check(mut config: AgentConfig) -> Result<AgentConfig, AgentError> {
         return Err(copy_error(&config.name, &config.data_dir, &original));
     }
     let has_authority = Signer::check(&config.data_dir, settings::passphrase(&config)?.as_deref())?;
-    holdfast_access::first_certificate::check(&config, has_authority)?;
+    holdfast_access::first_certificate::check(&config, identity.as_ref(), has_authority)?;
     // A recovery replaces the log at the next start.
     let is_recovering = RecoveryPlan::load(&config.data_dir)?.is_some();
     let log = config.data_dir.join("raft").join(LOG_FILE);

@@ -71,6 +71,7 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
         return Ok(End::Restart);
     }
     let adopted = base.supervisor.adopt().await?;
+    let inheritance = instances::Inheritance { adopted, may_be_clone: copy_check.may_be_clone(&base) };
     let (local, me, tls) = (&base.local, base.local.identity.node, startup.tls.as_ref());
 
     programs::prepare(local.exe.clone());
@@ -120,7 +121,7 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
         },
         rules,
         observer.instances,
-        adopted,
+        inheritance,
     )?;
 
     let supervisor = base.supervisor.clone();

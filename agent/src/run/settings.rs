@@ -122,6 +122,7 @@ pub fn settings_of(config: &AgentConfig, timing: &Timing) -> Settings {
         voters,
         agent_timeout_ms: config.agent_timeout_ms,
         drain_when_sick: config.drain_when_sick,
+        enforces_roles_at: config.join.expect.filter(|_| config.enforces_roles()),
     }
 }
 

@@ -6,7 +6,7 @@ use super::{
     instance::{Instance, Origin, State},
 };
 use crate::{
-    ids::InstanceId,
+    ids::{InstanceId, LeaseEpoch},
     instance::{Event as SlotEvent, Placement, Policy},
     ledger::Ledger,
 };
@@ -15,7 +15,10 @@ impl Host {
     pub(super) fn adopt(&mut self, turn: &mut Turn<'_>, id: InstanceId, found: Found) {
         assert!(self.earlier.is_some(), "instances are adopted before any is started");
         match found {
-            Found::InSlot { key, placement, pauses_without } => {
+            Found::InSlot { key, placement, pauses_without, may_run_elsewhere } => {
+                if may_run_elsewhere && placement.epoch != LeaseEpoch::NONE {
+                    self.ends.leave_to_lease(key.clone(), placement.generation);
+                }
                 let mut instance = Instance::new(Some(key.clone()), Origin::Adopted, State::Launched);
                 instance.pauses_without = pauses_without;
                 // It keeps its addresses until a check fails.

@@ -30,11 +30,17 @@ pub(super) struct Ends {
     reported_at: BTreeMap<(Key, Generation), Instant>,
     /// These can't be reported yet, because an unidentified instance may be one of them.
     held: BTreeSet<(Key, Generation)>,
+    /// These may still run on the host of which this one is a clone. Only the end of their lease proves their end.
+    left_to_lease: BTreeSet<(Key, Generation)>,
 }
 
 impl Ends {
     pub const fn new(recorded: BTreeMap<Key, RecordedEnd>) -> Self {
-        Self { recorded, reported_at: BTreeMap::new(), held: BTreeSet::new() }
+        Self { recorded, reported_at: BTreeMap::new(), held: BTreeSet::new(), left_to_lease: BTreeSet::new() }
+    }
+
+    pub fn leave_to_lease(&mut self, key: Key, generation: Generation) {
+        self.left_to_lease.insert((key, generation));
     }
 
     pub fn of(&self, key: &Key) -> RecordedEnd {
@@ -52,6 +58,9 @@ impl Host {
         instance: InstanceId,
         report: Report,
     ) {
+        if report != Report::Completed && self.ends.left_to_lease.contains(&(key.clone(), generation)) {
+            return;
+        }
         let end = RecordedEnd { generation, is_completed: report == Report::Completed };
         self.ends.recorded.insert(key.clone(), end.max(self.ends.of(key)));
         self.ends.reported_at.insert((key.clone(), generation), turn.now.raw);
@@ -63,6 +72,7 @@ impl Host {
         let here: Vec<(Key, &ledger::Placement)> = instances_here(ledger, self.node).collect();
         let keys: BTreeSet<&Key> = here.iter().map(|(key, _)| key).collect();
         self.ends.recorded.retain(|key, _| keys.contains(key));
+        self.ends.left_to_lease.retain(|(key, _)| keys.contains(key) || self.slots.contains_key(key));
         self.ends.reported_at.retain(|_, at| turn.now.raw.since(*at) < REPORT_AGAIN);
         self.ends.held.clear();
         for (key, placement) in here {

@@ -56,8 +56,14 @@ pub enum Event<'l> {
 
 #[derive(Debug)]
 pub enum Found {
-    /// `pauses_without`: its guard freezes it without this lease.
-    InSlot { key: Key, placement: Placement, pauses_without: Option<LeaseEpoch> },
+    InSlot {
+        key: Key,
+        placement: Placement,
+        /// Its guard freezes it without this lease.
+        pauses_without: Option<LeaseEpoch>,
+        /// It is of another boot, and this host may be a clone of the one on which it still runs.
+        may_run_elsewhere: bool,
+    },
     /// Its slot has another instance.
     Surplus,
     /// Its state file can't be read. The text is for `status`.

@@ -209,6 +209,9 @@ pub struct Settings {
     /// Whether instances are moved off a node that reports that it is sick.
     #[serde(default)]
     pub drain_when_sick: bool,
+    /// The number of founders. Once the ledger lists so many nodes, `Access::enforced` is set. From feature level 6 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub enforces_roles_at: Option<u32>,
 }
 
 /// The default. Also used for logs that were written before the setting existed.
@@ -224,6 +227,7 @@ impl Default for Settings {
             voters: 1,
             agent_timeout_ms: agent_timeout_ms(),
             drain_when_sick: false,
+            enforces_roles_at: None,
         }
     }
 }

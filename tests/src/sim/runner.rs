@@ -63,7 +63,13 @@ impl Runner {
         );
         for (instance, GuardFile { key, placement, .. }) in env.disk.guards.clone() {
             let pauses_without = Some(placement.epoch).filter(|epoch| epoch.is_short());
-            runner.step(Event::Found(instance, Found::InSlot { key, placement, pauses_without }), env);
+            runner.step(
+                Event::Found(
+                    instance,
+                    Found::InSlot { key, placement, pauses_without, may_run_elsewhere: false },
+                ),
+                env,
+            );
             if !live.contains(&instance) {
                 runner.news(GuardNews::Ended { instance, outcome: super::world::ran(Cause::GuardLost) }, env);
             }

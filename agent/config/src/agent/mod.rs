@@ -80,6 +80,8 @@ pub struct AgentConfig {
     pub listen: Listen,
     pub join: Join,
     pub tls: Option<TlsFiles>,
+    /// Whether each certificate of `tls.ca` may do everything in a cluster that this agent founds. Default: no.
+    pub trusts_all: bool,
     /// What local users may do without a certificate, if they are neither root nor in the group `holdfast`.
     pub local_access: LocalAccess,
     /// An absolute path: the file with the passphrase that encrypts the authority's key on this host. Default: none.
@@ -103,6 +105,14 @@ pub struct AgentConfig {
     pub unused: Vec<String>,
     /// Keys that were set but apply only when the cluster is founded.
     pub proposed: Vec<&'static str>,
+}
+
+impl AgentConfig {
+    /// Whether a cluster that this agent founds refuses certificates of `tls.ca` that have no role.
+    #[must_use]
+    pub fn enforces_roles(&self) -> bool {
+        self.tls.is_some() && !self.trusts_all && !self.listen.grpc.ip().is_loopback()
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -271,6 +281,7 @@ fn build(read: &Reader<'_>, fencing: Fencing, context: &Context) -> Result<Agent
         )?,
         join,
         tls,
+        trusts_all: read.boolean("tls.trust_all"),
         local_access: local_access(read)?,
         passphrase_file: passphrase_file(read)?,
         token_file: token::file(read).cloned(),

@@ -17,6 +17,7 @@ mod manager;
 mod outcome;
 mod package_manager;
 mod permission;
+mod preload;
 mod refusal;
 mod reload;
 mod report;

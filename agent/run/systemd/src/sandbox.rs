@@ -7,6 +7,7 @@
 use crate::{
     drop_in::{escape, program},
     manager::{Manager, SystemdError},
+    preload,
 };
 use std::{
     collections::BTreeSet,
@@ -93,7 +94,9 @@ async fn mounts_inside(manager: &Manager, unit: &OwnedObjectPath) -> Result<Vec<
     let temporary: Vec<(String, String)> = manager.service_property(unit, "TemporaryFileSystem").await?;
     let mut binds: Vec<Bind> = manager.service_property(unit, "BindPaths").await?;
     binds.extend(manager.service_property::<Vec<Bind>>(unit, "BindReadOnlyPaths").await?);
-    let hides = |(source, destination, ..): &Bind| source != destination && destination != INIT;
+    let hides = |(source, destination, ..): &Bind| {
+        source != destination && ![INIT, preload::FILE].contains(&destination.as_str())
+    };
     // Versions before 247 don't have this setting.
     let images: Vec<Image> = manager.service_property(unit, "MountImages").await.unwrap_or_default();
     let mut points: Vec<PathBuf> = temporary.into_iter().map(|(path, _)| path.into()).collect();

@@ -12,7 +12,7 @@ use holdfast_certificates::{
     token::Token,
 };
 use holdfast_common::{
-    StorageError,
+    StorageError, TlsFiles,
     addresses::host_of,
     clock,
     limits::CONNECT_TIMEOUT,
@@ -58,6 +58,13 @@ pub enum CertificateError {
     /// The cluster has refused the token, or the name of this node.
     #[error("this host can't join: {0}")]
     Refused(Text),
+    /// The other founders would refuse this node.
+    #[error(
+        "tls.cert doesn't name node {0}, so a new cluster couldn't tell this host from other holders of a certificate: \
+         use a certificate whose common name or subjectAltName is {0}. If each certificate of tls.ca may do everything, \
+         set tls.trust_all = true"
+    )]
+    Unnamed(String),
 }
 
 /// Loads or gets the certificate. Waits until an agent of the cluster answers, if a new node has a token.
@@ -70,7 +77,7 @@ pub async fn load(
         if config.join.token.is_some() {
             tracing::warn!("the token isn't used, as [tls] names a certificate");
         }
-        return Ok(Some(Tls::load(files)?));
+        return load_external(config, files, Some(identity)).map(Some);
     }
     let data_dir = &config.data_dir;
     let known = Credentials::load(data_dir)?;
@@ -121,10 +128,13 @@ pub async fn load(
 
 /// Fails where `load` would, but writes nothing and asks no other agent whether it accepts a token. `has_authority`: this
 /// node has the authority's key.
-pub fn check(config: &AgentConfig, has_authority: bool) -> Result<(), CertificateError> {
+pub fn check(
+    config: &AgentConfig,
+    identity: Option<&StoredIdentity>,
+    has_authority: bool,
+) -> Result<(), CertificateError> {
     if let Some(files) = &config.tls {
-        Tls::load(files)?;
-        return Ok(());
+        return load_external(config, files, identity).map(drop);
     }
     let known = Credentials::load(&config.data_dir)?;
     let token = new_token(config, known.as_ref());
@@ -137,6 +147,20 @@ pub fn check(config: &AgentConfig, has_authority: bool) -> Result<(), Certificat
         (None, None) => {}
     }
     Ok(())
+}
+
+/// `identity` is `None` before the first start.
+fn load_external(
+    config: &AgentConfig,
+    files: &TlsFiles,
+    identity: Option<&StoredIdentity>,
+) -> Result<Tls, CertificateError> {
+    let tls = Tls::load(files)?;
+    let may_found = config.join.expect.is_some() && identity.is_none_or(|known| known.cluster_id.is_none());
+    if may_found && config.enforces_roles() && !tls.names(&config.name) {
+        return Err(CertificateError::Unnamed(config.name.clone()));
+    }
+    Ok(tls)
 }
 
 fn is_valid(known: &Credentials) -> bool {

@@ -36,11 +36,36 @@ fn an_adopted_instance_stays_in_the_names_until_its_guard_says_otherwise() {
     let key = ("web".to_owned(), 0);
     let placement = earlier.host.wanted()[&key].placement.unwrap();
     let mut rig = Rig::after(earlier.script, BTreeMap::new(), Stored::default());
-    rig.step(Event::Found(instance, Found::InSlot { key: key.clone(), placement, pauses_without: None }));
+    let found = Found::InSlot { key: key.clone(), placement, pauses_without: None, may_run_elsewhere: false };
+    rig.step(Event::Found(instance, found));
     rig.show_ledger();
     assert_eq!(rig.host.not_serving(), [].into());
     rig.exit(instance, Cause::Exited);
     assert_eq!(rig.host.not_serving(), [key].into());
+}
+
+#[test]
+fn a_host_that_may_be_a_clone_leaves_the_end_of_a_singleton_to_its_lease() {
+    for (may_run_elsewhere, exits_first) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut earlier = Rig::placed(singleton("db"));
+        let instance = earlier.start();
+        let key = ("db".to_owned(), 0);
+        let placement = earlier.host.wanted()[&key].placement.unwrap();
+        earlier.script.ok(node_up("n1", 2, Some(placement.epoch)));
+        let mut rig = Rig::after(earlier.script, BTreeMap::new(), Stored::default());
+        let found = Found::InSlot { key, placement, pauses_without: None, may_run_elsewhere };
+        rig.step(Event::Found(instance, found));
+        if !exits_first {
+            rig.show_ledger();
+        }
+        rig.exit(instance, Cause::Stopped);
+        rig.show_ledger();
+        rig.wait(2_000);
+        rig.show_ledger();
+        let has_reported = rig.take_reports().iter().any(|report| matches!(report, Report::Ended { .. }));
+        assert_eq!(has_reported, !may_run_elsewhere, "{exits_first}");
+        assert!(rig.launched.is_empty());
+    }
 }
 
 #[test]

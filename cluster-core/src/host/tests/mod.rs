@@ -11,7 +11,7 @@ use crate::{
     instance::{Cause, Exit, Outcome},
     ledger::{
         Body, Report, WorkloadSpec,
-        tests::{Script, id, replicas, singleton},
+        tests::{Script, id, node_up, replicas, singleton},
     },
 };
 

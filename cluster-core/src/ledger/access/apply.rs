@@ -40,6 +40,17 @@ impl Ledger {
         }
         Ok(Reply::Done)
     }
+
+    /// A new cluster waits until its founders are listed. Before that, they couldn't recognise each other after a restart.
+    pub(in crate::ledger) fn enforce_roles_of_new_cluster(&mut self, entry: &Entry<'_>) {
+        let founders = self.cluster.as_ref().and_then(|cluster| cluster.settings.enforces_roles_at);
+        if !self.access.enforced && founders.is_some_and(|founders| self.nodes.len() >= founders as usize) {
+            self.access.enforced = true;
+            self.access.has_default_roles =
+                self.access.grants.values().all(|right| *right == AccessRight::Join);
+            self.operator_event(entry, "access", events::ROLES_ENFORCED.text());
+        }
+    }
 }
 
 impl Access {
@@ -80,7 +91,11 @@ impl Access {
                 self.issued.remove(name);
                 Ok(Some(events::CERTIFICATES_REVOKED.with(&[&name])))
             }
-            AccessChange::RightGranted { name, right } => self.right_granted(name, *right),
+            AccessChange::RightGranted { name, right } => {
+                let summary = self.right_granted(name, *right)?;
+                self.has_default_roles &= *right == Some(AccessRight::Join);
+                Ok(summary)
+            }
             AccessChange::Enforced => {
                 let was_enforced = core::mem::replace(&mut self.enforced, true);
                 Ok((!was_enforced).then(|| events::ROLES_ENFORCED.text()))
@@ -309,9 +324,10 @@ impl Access {
     }
 
     /// Refuses from now on what the saved cluster refused, too. No certificate may do more than before, or than it might
-    /// do there.
+    /// do there. A new cluster in which nobody has chosen roles gets the saved ones.
     pub fn restore(&mut self, saved: &SavedAccess) {
-        match (self.enforced, saved.enforced) {
+        let has_default_roles = core::mem::take(&mut self.has_default_roles);
+        match (self.enforced && !has_default_roles, saved.enforced) {
             (true, true) => {
                 let least = |name: &String, right: AccessRight| match (right, *saved.grants.get(name)?) {
                     (AccessRight::Role(own), AccessRight::Role(theirs)) => {

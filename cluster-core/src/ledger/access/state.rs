@@ -49,6 +49,9 @@ pub struct Access {
     /// Certificates of another authority have only the rights that `grants` gives them. Otherwise they have all.
     #[serde(default)]
     pub enforced: bool,
+    /// `enforced` is the default of a new cluster, and nobody has chosen roles yet. From feature level 6 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_default_roles: bool,
     /// What names in certificates of another authority may do.
     #[serde(default)]
     pub grants: BTreeMap<String, AccessRight>,

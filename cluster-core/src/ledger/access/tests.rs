@@ -143,3 +143,20 @@ fn only_tokens_that_can_be_used_count_for_the_limit() {
     assert!(script.ledger.access.tokens.len() <= 2 * TOKENS_MAX + 1);
     assert_eq!(script.refused(used("t2-5", "n8")), "TOKEN_EXPIRED");
 }
+
+#[test]
+fn a_new_cluster_enforces_roles_once_its_founders_are_listed() {
+    let mut script = Script::new();
+    let settings = Settings { enforces_roles_at: Some(2), ..Settings::default() };
+    script.ok(Body::Founded { cluster: crate::ids::ClusterId(1), name: "shop".to_owned(), settings });
+    script.ok(node_up("n1", 1, None));
+    assert!(!script.ledger.access.enforced);
+    script.ok(node_up("n2", 1, None));
+    assert!(script.ledger.access.enforced);
+
+    let grant = |right| change(AccessChange::RightGranted { name: "anna".to_owned(), right: Some(right) });
+    script.ok(grant(AccessRight::Join));
+    assert!(script.ledger.access.has_default_roles);
+    script.ok(grant(AccessRight::Role(AccessRole::Viewer)));
+    assert!(!script.ledger.access.has_default_roles);
+}

@@ -81,6 +81,7 @@ impl Ledger {
                 events::NODE_JOINED.with(&[&profile.name]),
                 &[],
             );
+            self.enforce_roles_of_new_cluster(entry);
             self.fit_daemons(entry);
             self.retry_all_unrecoverable();
             return Ok(Reply::Epoch(issued));

@@ -329,6 +329,15 @@ fn a_restore_opens_a_cluster_no_more_than_either_was() {
 }
 
 #[test]
+fn a_new_cluster_gets_the_saved_roles_and_stays_closed() {
+    let new = Access { enforced: true, has_default_roles: true, ..Access::default() };
+    let roles = [("anna", AccessRole::Admin)];
+    for was_enforced in [true, false] {
+        assert_eq!(after_restore(&new, &access(was_enforced, &roles)), access(true, &roles));
+    }
+}
+
+#[test]
 fn a_restore_keeps_revocations_and_no_authority() {
     let authority = Authority {
         id: "a".to_owned(),

@@ -47,6 +47,9 @@ struct Mount {
     at: PathBuf,
 }
 
+/// Lets each certificate of the lab's authority do everything, so that scenarios needn't grant roles.
+pub const TRUST_ALL: &str = "HOLDFAST_TLS_TRUST_ALL";
+
 /// Mounts what its arguments name, in threes, until one is "--". The rest is the command to run.
 const WITH_MOUNTS: &str =
     "while [ \"$1\" != -- ]; do mount \"$1\" \"$2\" \"$3\" || exit 1; shift 3; done; shift; exec \"$@\"";
@@ -74,7 +77,8 @@ pub fn make(
             agent: None,
             mounts: Vec::new(),
             mount_namespace: None,
-            variables: Vec::new(),
+            // A variable, because agents of 0.4 refuse the key.
+            variables: vec![(TRUST_ALL.to_owned(), "true".to_owned())],
             name,
         };
         std::fs::create_dir_all(&host.directory).map_err(LabError::io("make a host's directory"))?;

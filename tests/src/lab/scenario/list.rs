@@ -847,4 +847,14 @@ pub const ALL: &[Scenario] = &[
         peer: None,
         run: cluster::tls::run,
     },
+    Scenario {
+        name: "external-authority",
+        about: "a new cluster with certificates of another authority admits only its founders, until roles are granted",
+        short: 1,
+        usual: 1,
+        load: Load::Light,
+        namespaces: true,
+        peer: None,
+        run: cluster::external_authority::run,
+    },
 ];

@@ -42,6 +42,8 @@ struct Loaded {
     /// The authorities whose certificates the server accepts.
     authorities: Vec<CertificateDer<'static>>,
     validity: Validity,
+    /// Those in an agent's own certificate.
+    names: Vec<String>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -99,7 +101,7 @@ impl Tls {
         let server =
             server_builder().map(|builder| builder.with_no_client_auth().with_cert_resolver(certificate));
         let (client, validity) = (own.client.clone(), own.validity.clone());
-        Loaded { client, server: server.ok(), authorities: Vec::new(), validity }
+        Loaded { client, server: server.ok(), authorities: Vec::new(), validity, names: Vec::new() }
     }
 
     /// Reads the files of [`Tls::for_browsers`] again. New connections use what they hold now.
@@ -136,6 +138,7 @@ impl Tls {
             server: None,
             authorities: Vec::new(),
             validity: Validity::default(),
+            names: Vec::new(),
         };
         Self { loaded: Arc::new(RwLock::new(Arc::new(loaded))), is_managed: false }
     }
@@ -176,6 +179,12 @@ impl Tls {
         Some(certificate)
     }
 
+    /// Whether the loaded certificate has this common name or alternative name.
+    #[must_use]
+    pub fn names(&self, name: &str) -> bool {
+        self.loaded().names.iter().any(|own| own == name)
+    }
+
     /// The validity of the loaded certificate, even if the files have changed since.
     #[must_use]
     pub fn validity(&self) -> Validity {
@@ -214,6 +223,7 @@ impl Loaded {
             server: Some(server),
             authorities: Vec::new(),
             validity: Validity::of(&chain),
+            names: Vec::new(),
         })
     }
 
@@ -251,6 +261,7 @@ impl Loaded {
             server: Some(server),
             authorities,
             validity: Validity::of(&chain),
+            names: chain.first().map(|own| ClientCertificate::of(own, false).names).unwrap_or_default(),
         })
     }
 }

@@ -251,9 +251,11 @@ fn a_service_that_fails_an_update_has_a_problem_by_then() {
         let site = Project { limits: Limits { restart_attempts, ..LIMITS }, ..site() };
         let mut play = Play::serving(&site);
         let trial = play.update(&site, &["uploader"], false);
-        while play.outcome(&trial) == Outcome::Open {
+        let is_decided = (0..1_000).any(|_| {
             play.crash_for("uploader", 1);
-        }
+            play.outcome(&trial) != Outcome::Open
+        });
+        assert!(is_decided, "{restart_attempts}");
         assert_eq!(play.problem("uploader"), Some(ServiceProblem::CrashLoop), "{restart_attempts}");
     }
 }

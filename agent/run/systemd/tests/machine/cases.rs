@@ -88,6 +88,10 @@ pub const ALL: &[(&str, fn())] = &[
         "a_unit_in_a_sandbox_starts_only_under_a_lease",
         unit_settings::a_unit_in_a_sandbox_starts_only_under_a_lease,
     ),
+    (
+        "a_unit_with_its_own_etc_chooses_no_library_of_the_start_check",
+        unit_settings::a_unit_with_its_own_etc_chooses_no_library_of_the_start_check,
+    ),
     ("an_alias_has_the_log_of_its_unit", unit_settings::an_alias_has_the_log_of_its_unit),
     ("a_slow_journal_loses_no_line", unit_settings::a_slow_journal_loses_no_line),
     ("the_slice_of_an_ended_container_is_stopped", unit_settings::the_slice_of_an_ended_container_is_stopped),

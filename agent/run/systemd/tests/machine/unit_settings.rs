@@ -134,6 +134,27 @@ pub fn a_unit_in_a_sandbox_starts_only_under_a_lease() {
     }
 }
 
+pub fn a_unit_with_its_own_etc_chooses_no_library_of_the_start_check() {
+    for dir in ["usr", "etc"] {
+        fs::create_dir_all(format!("/run/own-root/{dir}")).unwrap();
+    }
+    for dir in ["bin", "lib", "lib64"] {
+        symlink(format!("usr/{dir}"), format!("/run/own-root/{dir}")).unwrap();
+    }
+    // The dynamic loader complains about a library that is missing.
+    fs::write("/run/own-root/etc/ld.so.preload", "/planted.so\n").unwrap();
+    for (unit, settings) in [
+        ("own-root.service", "RootDirectory=/run/own-root\nBindReadOnlyPaths=/usr"),
+        ("own-etc.service", "BindPaths=/run/own-root/etc:/etc"),
+    ] {
+        let script = "echo written >/etc/other && cat /etc/other; sleep 1";
+        write_unit(unit, &format!("[Service]\nExecStart=/usr/bin/sh -c '{script}'\n{settings}\n"));
+        let (code, output) = Client::start(&Lease::new(unit)).end();
+        assert!(code == Some(0) && output.contains("\nwritten\n"), "{unit}: {code:?}\n{output}");
+        assert!(!output.contains("planted"), "{unit}: {output}");
+    }
+}
+
 pub fn an_alias_has_the_log_of_its_unit() {
     write_unit("real.service", "[Service]\nExecStart=sh -c 'echo hello; sleep 1'\n");
     symlink("real.service", "/etc/systemd/system/alias.service").unwrap();

@@ -1,6 +1,7 @@
 //! Consensus, membership and access control.
 
 pub(super) mod access;
+pub(super) mod external_authority;
 pub(super) mod histories;
 pub(super) mod leader;
 pub(super) mod leaderless;
