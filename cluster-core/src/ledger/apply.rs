@@ -271,6 +271,7 @@ impl Ledger {
         let settings = settings.clone();
         let (name, founded_at) = (name.to_owned(), entry.now);
         self.cluster = Some(Cluster { id, name, settings, founded_at, voters: None });
+        self.enforce_roles_of_new_cluster(entry);
         Ok(Reply::Done)
     }
 

@@ -368,13 +368,14 @@ impl AccessApi {
     }
 
     /// Refuses if the certificate of a living member doesn't name its node: the member would be shut out.
-    async fn check_certificates(&self) -> Result<(), Status> {
+    pub(crate) async fn check_certificates(&self) -> Result<(), Status> {
         let backend = &self.0.backend;
         let Some(tls) = backend.client_peers.tls() else {
             let text = "this cluster has no TLS, so there are no certificates to check";
             return Err(errors::status(Code::FailedPrecondition, "NO_TLS", text));
         };
-        let mut wrong = Vec::new();
+        let own = &backend.identity.name;
+        let mut wrong = Vec::from_iter((!tls.names(own)).then(|| own.clone()));
         for member in self.0.live().members.values().filter(|m| m.node != backend.identity.node) {
             let address = &member.address;
             match holdfast_transport::connector::names_of(address, tls).await {

@@ -21,7 +21,7 @@ impl Findings {
     pub fn notes(self, ledger: &Ledger) -> Vec<Text> {
         let access = &ledger.access;
         let mut notes = Vec::new();
-        if self.has_foreign_tls && !access.enforced {
+        if self.has_foreign_tls && ledger.cluster.is_some() && !access.enforced {
             notes.push(status::ROLES_NOT_ENFORCED.text());
         }
         let living = ledger.nodes.values().filter(|node| node.state == NodeState::Alive).count();
@@ -76,5 +76,6 @@ mod tests {
         let ledger = TestCluster::healthy().ledger;
         let findings = Findings { has_foreign_tls: true };
         assert_eq!(findings.notes(&ledger).len(), 1);
+        assert!(findings.notes(&Ledger::new()).is_empty(), "a host that waits to join doesn't know them");
     }
 }

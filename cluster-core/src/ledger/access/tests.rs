@@ -160,3 +160,19 @@ fn a_new_cluster_enforces_roles_once_its_founders_are_listed() {
     script.ok(grant(AccessRight::Role(AccessRole::Viewer)));
     assert!(!script.ledger.access.has_default_roles);
 }
+
+#[test]
+fn a_founder_that_is_listed_before_the_founding_counts() {
+    let mut script = Script::with(&["n1"]);
+    let settings = Settings { enforces_roles_at: Some(1), ..Settings::default() };
+    script.ok(Body::Founded { cluster: crate::ids::ClusterId(1), name: "shop".to_owned(), settings });
+    assert!(script.ledger.access.enforced);
+}
+
+#[test]
+fn a_removed_node_loses_its_right_to_join() {
+    let mut script = Script::with(&["n1", "n2"]);
+    script.ok(change(AccessChange::RightGranted { name: "n2".to_owned(), right: Some(AccessRight::Join) }));
+    script.ok(Body::NodeRemoved { node: id("n2"), epoch: script.epoch("n2") });
+    assert!(script.ledger.access.grants.is_empty());
+}

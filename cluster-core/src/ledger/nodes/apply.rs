@@ -3,8 +3,8 @@
 use crate::{
     ids::{BootId, LeaseEpoch, NodeId, SessionId, ViewEpoch},
     ledger::{
-        AgentStatus, Body, DeathRecord, EventType, Feature, Ledger, Method, Node, NodeProfile, NodeState,
-        Rejection, RejectionReason, Reply, Scheduling,
+        AccessRight, AgentStatus, Body, DeathRecord, EventType, Feature, Ledger, Method, Node, NodeProfile,
+        NodeState, Rejection, RejectionReason, Reply, Scheduling,
         apply::{Entry, Outcome, reject},
         validate,
     },
@@ -355,6 +355,10 @@ impl Ledger {
         if let Some(node) = self.nodes.remove(&id) {
             self.removed.push_back((id, node.session));
             self.access.revoke_node_certificates(entry, id);
+            // Otherwise its certificate of another authority would let the host join again.
+            if self.has(Feature::SafeDefaults) && self.access.grants.get(&name) == Some(&AccessRight::Join) {
+                self.access.grants.remove(&name);
+            }
             if self.removed.len() > REMOVED_MAX {
                 self.removed.pop_front();
             }

@@ -2,6 +2,7 @@
 //! last one isn't written, nothing of it is in force, and the restore can be repeated.
 
 use crate::{
+    access::AccessApi,
     errors,
     request::{
         call::Call,
@@ -72,7 +73,11 @@ pub async fn restore(
     }
     api.backend.read(|ledger| ledger.check_empty()).map_err(|e| errors::rejection(&e))?;
     if parts.iter().any(|part| part.access.is_some()) {
-        let nodes = api.backend.read(|ledger| ledger.nodes.clone());
+        let (nodes, was_enforced) = api.backend.read(|ledger| (ledger.nodes.clone(), ledger.access.enforced));
+        let has_foreign_tls = api.backend.client_peers.tls().is_some_and(|tls| !tls.is_managed());
+        if has_foreign_tls && access.enforced && !was_enforced {
+            AccessApi(api.clone()).check_certificates().await?;
+        }
         let after = Ledger { nodes, access: Box::new(access), ..Ledger::new() };
         if let Some((credential, role)) = credential.zip(call.sender.role) {
             check_caller(&call.sender.name, &credential, role, &after)?;

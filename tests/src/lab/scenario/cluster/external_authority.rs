@@ -21,7 +21,23 @@ pub fn run(report: &mut Report, _count: usize) -> Result<(), LabError> {
         report.add(found(lab)?);
         report.add(add_host(lab)?);
         Ok(())
+    })?;
+    in_empty_lab(of_founders(1, 1), |lab| {
+        let mut run = Run::new("one founder");
+        lab.hosts[0].set_variable(TRUST_ALL, "false");
+        let stranger = lab.client_files();
+        lab.use_certificate(lab.authority.issue(&["n1", &network::address(0)])?);
+        lab.start(0)?;
+        await_members(lab, 1)?;
+        let answer = lab.cli_as(&stranger, 0, &["events"])?;
+        run.check(is_refused(&answer), || format!("without a role: {answer:?}"));
+        report.add(run);
+        Ok(())
     })
+}
+
+fn is_refused(answer: &Output) -> bool {
+    answer.code != Some(0) && answer.stderr.contains("access grant client")
 }
 
 fn await_log(lab: &Lab, host: usize, words: &str) -> Result<(), LabError> {
@@ -52,8 +68,6 @@ fn found(lab: &mut Lab) -> Result<Run, LabError> {
     lab.use_certificate(founder);
     (0..FOUNDERS).try_for_each(|host| lab.start(host))?;
     await_members(lab, FOUNDERS)?;
-    let is_refused =
-        |answer: &Output| answer.code != Some(0) && answer.stderr.contains("access grant client");
     for command in [&["events"][..], &["access", "grant", "client", "admin"]] {
         let answer = lab.cli_as(&stranger, 0, command)?;
         run.check(is_refused(&answer), || format!("{command:?} without a role: {answer:?}"));
