@@ -136,7 +136,8 @@ impl Guards {
     }
 }
 
-/// The event for an instance that an earlier agent has left. `may_be_clone`: this host, in the boot `boot`.
+/// The event for an instance that an earlier agent has left. `boot` is the current boot. `may_be_clone` tells whether
+/// the data directory may be a copy from a host that still runs.
 pub(super) fn found(adopted: Adopted, boot: BootId, may_be_clone: bool) -> Event<'static> {
     match adopted {
         Adopted::Instance(spec) => {

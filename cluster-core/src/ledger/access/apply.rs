@@ -41,7 +41,8 @@ impl Ledger {
         Ok(Reply::Done)
     }
 
-    /// A new cluster waits until its founders are listed. Before that, they couldn't recognise each other after a restart.
+    /// Enforces roles once the ledger lists all founders. If that happened earlier, the founders would refuse each other
+    /// after a restart.
     pub(in crate::ledger) fn enforce_roles_of_new_cluster(&mut self, entry: &Entry<'_>) {
         let founders = self.cluster.as_ref().and_then(|cluster| cluster.settings.enforces_roles_at);
         if !self.access.enforced && founders.is_some_and(|founders| self.nodes.len() >= founders as usize) {

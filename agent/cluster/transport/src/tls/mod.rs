@@ -42,7 +42,7 @@ struct Loaded {
     /// The authorities whose certificates the server accepts.
     authorities: Vec<CertificateDer<'static>>,
     validity: Validity,
-    /// Those in an agent's own certificate.
+    /// The common name and the alternative names of the certificate. Empty if it is only for browsers.
     names: Vec<String>,
 }
 
