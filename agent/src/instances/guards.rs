@@ -165,7 +165,8 @@ pub(super) fn found(adopted: Adopted, boot: BootId, may_be_clone: bool) -> Event
             tracing::error!(%instance, guarded, %error, "the state of an instance can't be read");
             let state = if guarded { status::GUARD_RUNS.text() } else { status::GUARD_EXITED.text() };
             let note = status::INSTANCE_UNREADABLE.with(&[&instance, &error.to_string(), &state]);
-            Event::Found(instance, Found::Unreadable(note))
+            // Only a guard that runs shows that the instance is of this boot.
+            Event::Found(instance, Found::Unreadable { note, may_run_elsewhere: may_be_clone && !guarded })
         }
     }
 }

@@ -6,7 +6,7 @@ use super::{
     instance::{Instance, Origin, State},
 };
 use crate::{
-    ids::{InstanceId, LeaseEpoch},
+    ids::InstanceId,
     instance::{Event as SlotEvent, Placement, Policy},
     ledger::Ledger,
 };
@@ -16,8 +16,8 @@ impl Host {
         assert!(self.earlier.is_some(), "instances are adopted before any is started");
         match found {
             Found::InSlot { key, placement, pauses_without, may_run_elsewhere } => {
-                if may_run_elsewhere && placement.epoch != LeaseEpoch::NONE {
-                    self.ends.leave_to_lease(key.clone(), placement.generation);
+                if may_run_elsewhere {
+                    self.ends.leave_to_lease(&key, placement);
                 }
                 let mut instance = Instance::new(Some(key.clone()), Origin::Adopted, State::Launched);
                 instance.pauses_without = pauses_without;
@@ -31,8 +31,9 @@ impl Host {
                     .insert(id, Instance::new(None, Origin::Surplus, State::Stopping { process: None }));
                 turn.emit(Effect::Kill(id));
             }
-            Found::Unreadable(note) => {
-                self.instances.insert(id, Instance::new(None, Origin::Unreadable(note), State::Launched));
+            Found::Unreadable { note, may_run_elsewhere } => {
+                let origin = Origin::Unreadable { note, may_run_elsewhere };
+                self.instances.insert(id, Instance::new(None, origin, State::Launched));
             }
         }
     }
@@ -55,6 +56,9 @@ impl Host {
                 restart: Policy::default(),
                 completes: ledger.workloads.get(&key.0).is_some_and(|workload| workload.spec.completes()),
             };
+            if matches!(self.instances[&id].origin, Origin::Unreadable { may_run_elsewhere: true, .. }) {
+                self.ends.leave_to_lease(&key, placement);
+            }
             self.step_slot(turn, &key, SlotEvent::Adopted { instance: id, placement });
         }
     }

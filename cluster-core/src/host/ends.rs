@@ -6,6 +6,7 @@
 use super::{Host, Key, Turn, desired::instances_here};
 use crate::{
     ids::{Generation, InstanceId, LeaseEpoch},
+    instance::Placement,
     ledger::{self, Ledger, Report},
     time::Instant,
 };
@@ -39,8 +40,11 @@ impl Ends {
         Self { recorded, reported_at: BTreeMap::new(), held: BTreeSet::new(), left_to_lease: BTreeSet::new() }
     }
 
-    pub fn leave_to_lease(&mut self, key: Key, generation: Generation) {
-        self.left_to_lease.insert((key, generation));
+    /// Does nothing for an instance without a lease.
+    pub fn leave_to_lease(&mut self, key: &Key, placement: Placement) {
+        if placement.epoch != LeaseEpoch::NONE {
+            self.left_to_lease.insert((key.clone(), placement.generation));
+        }
     }
 
     pub fn of(&self, key: &Key) -> RecordedEnd {

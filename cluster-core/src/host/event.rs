@@ -66,8 +66,12 @@ pub enum Found {
     },
     /// Its slot has another instance.
     Surplus,
-    /// Its state file can't be read. The text is for `status`.
-    Unreadable(Text),
+    /// Its state file can't be read.
+    Unreadable {
+        /// For `status`.
+        note: Text,
+        may_run_elsewhere: bool,
+    },
 }
 
 #[derive(Debug)]

@@ -59,8 +59,11 @@ pub(super) enum Origin {
     /// An earlier agent has started it. It isn't known what its checks have said.
     Adopted,
     Surplus,
-    /// With a sentence for `status`.
-    Unreadable(Text),
+    /// See `Found::Unreadable`.
+    Unreadable {
+        note: Text,
+        may_run_elsewhere: bool,
+    },
 }
 
 #[derive(Debug)]
@@ -127,7 +130,7 @@ impl Instance {
 
     /// Its state file can't be read, so it may run in any slot.
     pub const fn is_unidentified(&self) -> bool {
-        self.key.is_none() && matches!(self.origin, Origin::Unreadable(_))
+        self.key.is_none() && matches!(self.origin, Origin::Unreadable { .. })
     }
 
     pub const fn process(&self) -> Option<Process> {

@@ -3,8 +3,9 @@
 use crate::{
     MAY_START_COMMAND,
     manager::{Manager, Properties, SystemdError},
+    mounts::Mounts,
     requirements::Requirements,
-    sandbox::{Bind, mount_points},
+    sandbox::mount_points,
 };
 use std::path::{Path, PathBuf};
 
@@ -86,20 +87,21 @@ pub async fn definition(unit: &str) -> Result<Definition, SystemdError> {
     let mut general = manager.unit_properties(&object).await?;
     let requirements = Requirements::of(&manager, &object).await?;
     let mut service = manager.service_properties(&object).await?;
+    let mounts = Mounts::of(&manager, &object).await?;
     let mut definition = Definition {
         name: general.get("Id")?,
         after: general.get("After")?,
         unit_file: general.get::<String>("FragmentPath")?.into(),
         drop_ins: general.get::<Vec<String>>("DropInPaths")?.into_iter().map(PathBuf::from).collect(),
         is_outdated: general.get("NeedDaemonReload")?,
-        mounted_paths: mount_points(&manager, &object).await?,
+        mounted_paths: mount_points(&mounts),
         is_prepared: requirements.runs_oneshot,
         ..Definition::default()
     };
     definition.read_identity(&mut service)?;
     definition.read_commands(&mut service);
     definition.read_paths(&mut service)?;
-    definition.read_sandbox(&mut service)?;
+    definition.read_sandbox(&mut service, &mounts)?;
     definition.read_conditions(&mut general)?;
     definition.required_paths.retain(|path| !requirements.may_provide(path));
     definition.mounted_paths.extend(requirements.pending_mounts);
@@ -183,7 +185,7 @@ impl Definition {
     }
 
     /// What systemd needs to set up the sandbox. A privileged preparation runs outside it, and may create these paths.
-    fn read_sandbox(&mut self, service: &mut Properties) -> Result<(), SystemdError> {
+    fn read_sandbox(&mut self, service: &mut Properties, mounts: &Mounts) -> Result<(), SystemdError> {
         let writable: Vec<String> = service.get("ReadWritePaths")?;
         self.writable_paths =
             writable.iter().map(|path| path.trim_start_matches(['-', '+']).into()).collect();
@@ -195,15 +197,12 @@ impl Definition {
         let mut paths: Vec<String> = credentials.into_iter().map(|(_, path)| path).collect();
         paths.extend(writable);
         paths.extend(service.get::<Vec<String>>("ReadOnlyPaths")?);
-        for setting in ["BindPaths", "BindReadOnlyPaths"] {
-            let binds: Vec<Bind> = service.get(setting)?;
-            paths.extend(
-                binds.into_iter().filter(|(_, _, is_optional, _)| !is_optional).map(|(source, ..)| source),
-            );
-        }
+        let binds = mounts.binds.iter().filter(|bind| !bind.is_optional);
+        let paths = paths.into_iter().map(PathBuf::from).chain(binds.map(|bind| bind.source.clone()));
         // An optional path has a prefix.
-        paths.retain(|path| path.starts_with('/') && !self.provides(Path::new(path)));
-        self.required_paths.extend(paths.into_iter().map(PathBuf::from));
+        let required: Vec<PathBuf> =
+            paths.filter(|path| path.is_absolute() && !self.provides(path)).collect();
+        self.required_paths.extend(required);
         Ok(())
     }
 

@@ -3,10 +3,8 @@
 use crate::{
     drop_in,
     manager::{Manager, SystemdError},
-    preload::Protection,
-    refusal,
-    sandbox::View,
-    triggers, unit_name,
+    mounts::Mounts,
+    refusal, triggers, unit_name,
 };
 use holdfast_common::{StorageError, files};
 use std::{
@@ -85,7 +83,7 @@ pub async fn enable_again(unit: &str) -> Result<(), SystemdError> {
     let text = String::from_utf8_lossy(&text);
     let manager = Manager::connect(None).await?;
     // systemd doesn't know the settings of a masked unit. `take_over` corrects the code and the view.
-    drop_in::write_for(unit, refusal::USUAL_CODE, View::Host, Protection::Needless)?;
+    drop_in::write_for(unit, refusal::USUAL_CODE, &Mounts::default())?;
     match Disabled::ALL.into_iter().find(|how| text.contains(how.undone_by())) {
         Some(Disabled::Disabled) => manager.enable(unit).await?,
         Some(Disabled::Masked) => manager.unmask(unit).await?,

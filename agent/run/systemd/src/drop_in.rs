@@ -3,6 +3,7 @@
 use crate::{
     MAY_START_COMMAND,
     manager::{Manager, SystemdError},
+    mounts::Mounts,
     permission,
     preload::Protection,
     refusal,
@@ -80,10 +81,9 @@ pub(crate) async fn take_over_through(manager: &Manager, unit: &str) -> Result<(
         manager.reload().await?;
     }
     let success = manager.success_status(&loaded).await?;
-    let view = View::of(manager, &loaded).await?;
-    let protection = Protection::of(manager, &loaded).await?;
+    let mounts = Mounts::of(manager, &loaded).await?;
     // Also for a unit that is refused below: the drop-in still keeps it from most starts.
-    if write_for(unit, success.refusal_code().unwrap_or(refusal::USUAL_CODE), view, protection)?
+    if write_for(unit, success.refusal_code().unwrap_or(refusal::USUAL_CODE), &mounts)?
         // Another process may have written it just now.
         || manager.unit_property(&loaded, "NeedDaemonReload").await?
     {
@@ -105,16 +105,12 @@ pub(crate) async fn take_over_through(manager: &Manager, unit: &str) -> Result<(
 }
 
 /// Writes the drop-in of `unit`, with `code` as the exit code of a refusal. Returns whether it was different.
-pub(crate) fn write_for(
-    unit: &str,
-    code: u8,
-    view: View,
-    protection: Protection,
-) -> Result<bool, StorageError> {
+pub(crate) fn write_for(unit: &str, code: u8, mounts: &Mounts) -> Result<bool, StorageError> {
     const MAPS: &str = "/proc/self/maps";
+    let view = View::of(mounts);
     let maps = fs::read(MAPS).map_err(|e| StorageError::io("read", MAPS, e))?;
     let exe = view.command(&current_exe()?, &String::from_utf8_lossy(&maps));
-    write(&path(unit), &text(&exe, &(view.mounts() + &protection.setting()), unit, code))
+    write(&path(unit), &text(&exe, &(view.mounts() + &Protection::of(mounts).setting()), unit, code))
 }
 
 fn path(unit: &str) -> PathBuf {

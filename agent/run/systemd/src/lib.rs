@@ -14,6 +14,7 @@ mod follow;
 mod journal;
 mod journal_export;
 mod manager;
+mod mounts;
 mod outcome;
 mod package_manager;
 mod permission;

@@ -2,13 +2,9 @@
 //!
 //! That command runs as root in the unit's view of the files, and its dynamic loader reads `/etc/ld.so.preload` there.
 
-use crate::{
-    manager::{Manager, SystemdError},
-    sandbox::Bind,
-};
+use crate::mounts::{Mounts, Root};
 use rustix::fs::{Access, access};
-use std::path::{Path, PathBuf};
-use zbus::OwnedObjectPath;
+use std::path::Path;
 
 const ETC: &str = "/etc";
 pub(crate) const FILE: &str = "/etc/ld.so.preload";
@@ -24,26 +20,20 @@ pub(crate) enum Protection {
 }
 
 impl Protection {
-    pub(crate) async fn of(manager: &Manager, unit: &OwnedObjectPath) -> Result<Self, SystemdError> {
-        let source_of_etc = |binds: Vec<Bind>| {
-            let bind = binds.into_iter().find(|(_, destination, ..)| Path::new(destination) == ETC);
-            bind.map(|(source, ..)| PathBuf::from(source))
-        };
-        if let Some(source) = source_of_etc(manager.service_property(unit, "BindPaths").await?) {
-            return Ok(Self::of_directory(&source));
+    pub(crate) fn of(mounts: &Mounts) -> Self {
+        let bind = mounts.binds.iter().find(|bind| bind.destination == *ETC);
+        if let Some(bind) = bind.filter(|bind| bind.is_writable) {
+            return Self::of_directory(&bind.source);
         }
-        let temporary: Vec<(String, String)> = manager.service_property(unit, "TemporaryFileSystem").await?;
-        if temporary.iter().any(|(path, _)| Path::new(path) == ETC)
-            || source_of_etc(manager.service_property(unit, "BindReadOnlyPaths").await?).is_some()
-            || manager.service_property(unit, "RootDirectoryStartOnly").await?
+        if bind.is_some() || mounts.temporary.iter().any(|path| path == ETC) || mounts.is_root_for_start_only
         {
-            return Ok(Self::Needless);
+            return Self::Needless;
         }
-        if !manager.service_property::<String>(unit, "RootImage").await?.is_empty() {
-            return Ok(Self::ReadOnlyEtc);
+        match &mounts.root {
+            Root::Host => Self::Needless,
+            Root::Directory(root) => Self::of_directory(&root.join("etc")),
+            Root::Image => Self::ReadOnlyEtc,
         }
-        let root: String = manager.service_property(unit, "RootDirectory").await?;
-        Ok(Self::of_directory(&Path::new("/").join(root).join("etc")))
     }
 
     /// `etc`: the directory of the host that the unit has at `/etc`. systemd creates it if it is missing.

@@ -6,7 +6,7 @@
 
 use crate::{
     drop_in::{escape, program},
-    manager::{Manager, SystemdError},
+    mounts::{Bind, Mounts, Root},
     preload,
 };
 use std::{
@@ -14,7 +14,6 @@ use std::{
     io,
     path::{Path, PathBuf},
 };
-use zbus::OwnedObjectPath;
 
 const INIT: &str = "/run/holdfast/init";
 const HOST_ROOT: &str = "/run/holdfast/init/root";
@@ -29,22 +28,12 @@ pub(crate) enum View {
     OwnRoot,
 }
 
-/// A bind mount: source, destination, whether the source may be missing, and flags.
-pub(crate) type Bind = (String, String, bool, u64);
-/// An image that is mounted: source, destination, whether the source may be missing, and options by partition.
-type Image = (String, String, bool, Vec<(String, String)>);
-
 impl View {
-    pub(crate) async fn of(manager: &Manager, unit: &OwnedObjectPath) -> Result<Self, SystemdError> {
-        let directory: String = manager.service_property(unit, "RootDirectory").await?;
-        let image: String = manager.service_property(unit, "RootImage").await?;
-        let start_only: bool = manager.service_property(unit, "RootDirectoryStartOnly").await?;
-        if !(start_only || directory.is_empty() && image.is_empty()) {
-            let has_empty_run: bool = manager.service_property(unit, "MountAPIVFS").await?;
-            return Ok(if has_empty_run { Self::OwnRoot } else { Self::Changed });
+    pub(crate) fn of(mounts: &Mounts) -> Self {
+        if !(mounts.is_root_for_start_only || matches!(mounts.root, Root::Host)) {
+            return if mounts.has_empty_run { Self::OwnRoot } else { Self::Changed };
         }
-        let is_changed = !mounts_inside(manager, unit).await?.is_empty();
-        Ok(if is_changed { Self::Changed } else { Self::Host })
+        if mount_points_inside(mounts).is_empty() { Self::Host } else { Self::Changed }
     }
 
     /// The lines that the drop-in needs for `command`.
@@ -77,32 +66,17 @@ impl View {
 }
 
 /// The paths below which the service sees other files than the host.
-pub(crate) async fn mount_points(
-    manager: &Manager,
-    unit: &OwnedObjectPath,
-) -> Result<Vec<PathBuf>, SystemdError> {
-    for setting in ["RootDirectory", "RootImage"] {
-        if !manager.service_property::<String>(unit, setting).await?.is_empty() {
-            return Ok(vec!["/".into()]);
-        }
-    }
-    mounts_inside(manager, unit).await
+pub(crate) fn mount_points(mounts: &Mounts) -> Vec<PathBuf> {
+    if matches!(mounts.root, Root::Host) { mount_points_inside(mounts) } else { vec!["/".into()] }
 }
 
 /// The same, apart from the root.
-async fn mounts_inside(manager: &Manager, unit: &OwnedObjectPath) -> Result<Vec<PathBuf>, SystemdError> {
-    let temporary: Vec<(String, String)> = manager.service_property(unit, "TemporaryFileSystem").await?;
-    let mut binds: Vec<Bind> = manager.service_property(unit, "BindPaths").await?;
-    binds.extend(manager.service_property::<Vec<Bind>>(unit, "BindReadOnlyPaths").await?);
-    let hides = |(source, destination, ..): &Bind| {
-        source != destination && ![INIT, preload::FILE].contains(&destination.as_str())
+fn mount_points_inside(mounts: &Mounts) -> Vec<PathBuf> {
+    let hides = |bind: &&Bind| {
+        bind.source != bind.destination && bind.destination != *INIT && bind.destination != *preload::FILE
     };
-    // Versions before 247 don't have this setting.
-    let images: Vec<Image> = manager.service_property(unit, "MountImages").await.unwrap_or_default();
-    let mut points: Vec<PathBuf> = temporary.into_iter().map(|(path, _)| path.into()).collect();
-    points.extend(binds.into_iter().filter(hides).map(|(_, destination, ..)| PathBuf::from(destination)));
-    points.extend(images.into_iter().map(|(_, destination, ..)| PathBuf::from(destination)));
-    Ok(points)
+    let binds = mounts.binds.iter().filter(hides).map(|bind| &bind.destination);
+    mounts.temporary.iter().chain(binds).chain(&mounts.images).cloned().collect()
 }
 
 /// Makes this process see the files of the host, if it runs in such a unit.

@@ -157,7 +157,7 @@ fn load_external(
 ) -> Result<Tls, CertificateError> {
     let tls = Tls::load(files)?;
     let may_found = config.join.expect.is_some() && identity.is_none_or(|known| known.cluster_id.is_none());
-    if may_found && config.enforces_roles() && !tls.names(&config.name) {
+    if may_found && config.enforces_roles() && !tls.has_name(&config.name) {
         return Err(CertificateError::Unnamed(config.name.clone()));
     }
     Ok(tls)

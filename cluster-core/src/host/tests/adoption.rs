@@ -6,11 +6,15 @@ const ENDED: [Report; 1] = [Report::Ended { exit: None }];
 /// The report about it was lost with its agent.
 const UNNAMED: InstanceId = InstanceId(u64::MAX);
 
+fn unreadable(may_run_elsewhere: bool) -> Found {
+    Found::Unreadable { note: "it is damaged".into(), may_run_elsewhere }
+}
+
 fn with_unreadable(instance: Option<InstanceId>) -> (Rig, InstanceId) {
     let mut rig = Rig::placed(singleton("db"));
     rig.script.report_running("db", 0);
     let instance = instance.unwrap_or(rig.script.placement("db", 0).instance);
-    rig.step(Event::Found(instance, Found::Unreadable("it is damaged".into())));
+    rig.step(Event::Found(instance, unreadable(false)));
     (rig, instance)
 }
 
@@ -64,6 +68,28 @@ fn a_host_that_may_be_a_clone_leaves_the_end_of_a_singleton_to_its_lease() {
         rig.show_ledger();
         let has_reported = rig.take_reports().iter().any(|report| matches!(report, Report::Ended { .. }));
         assert_eq!(has_reported, !may_run_elsewhere, "{exits_first}");
+        assert!(rig.launched.is_empty());
+    }
+}
+
+#[test]
+fn a_host_that_may_be_a_clone_leaves_the_end_of_an_unreadable_instance_to_its_lease() {
+    for may_run_elsewhere in [false, true] {
+        let mut earlier = Rig::placed(singleton("db"));
+        earlier.script.report_running("db", 0);
+        let (instance, epoch) = {
+            let placement = earlier.script.placement("db", 0);
+            (placement.instance, placement.epoch)
+        };
+        earlier.script.ok(node_up("n1", 2, Some(epoch)));
+        let mut rig = Rig::after(earlier.script, BTreeMap::new(), Stored::default());
+        rig.step(Event::Found(instance, unreadable(may_run_elsewhere)));
+        rig.show_ledger();
+        rig.exit(instance, Cause::Stopped);
+        rig.wait(2_000);
+        rig.show_ledger();
+        let has_reported = rig.take_reports().iter().any(|report| matches!(report, Report::Ended { .. }));
+        assert_eq!(has_reported, !may_run_elsewhere);
         assert!(rig.launched.is_empty());
     }
 }

@@ -181,7 +181,7 @@ impl Tls {
 
     /// Whether the loaded certificate has this common name or alternative name.
     #[must_use]
-    pub fn names(&self, name: &str) -> bool {
+    pub fn has_name(&self, name: &str) -> bool {
         self.loaded().names.iter().any(|own| own == name)
     }
 

@@ -2,7 +2,6 @@
 //! last one isn't written, nothing of it is in force, and the restore can be repeated.
 
 use crate::{
-    access::AccessApi,
     errors,
     request::{
         call::Call,
@@ -76,7 +75,7 @@ pub async fn restore(
         let (nodes, was_enforced) = api.backend.read(|ledger| (ledger.nodes.clone(), ledger.access.enforced));
         let has_foreign_tls = api.backend.client_peers.tls().is_some_and(|tls| !tls.is_managed());
         if has_foreign_tls && access.enforced && !was_enforced {
-            AccessApi(api.clone()).check_certificates().await?;
+            api.check_certificates().await?;
         }
         let after = Ledger { nodes, access: Box::new(access), ..Ledger::new() };
         if let Some((credential, role)) = credential.zip(call.sender.role) {

@@ -4,6 +4,7 @@ pub(super) mod action;
 #[cfg(test)]
 mod action_tests;
 pub(super) mod call;
+mod certificates;
 pub(super) mod change;
 mod founding;
 pub(super) mod leader;

@@ -16,10 +16,16 @@ const FOUNDERS: usize = 3;
 const LATE: usize = FOUNDERS;
 
 pub fn run(report: &mut Report, _count: usize) -> Result<(), LabError> {
+    let saved = tempfile::tempdir().map_err(LabError::io("make a directory"))?;
+    let ledger = saved.path().join("enforced.ledger").to_string_lossy().into_owned();
     in_empty_lab(of_founders(FOUNDERS + 1, FOUNDERS), |lab| {
         lab.hosts.iter_mut().for_each(|host| host.set_variable(TRUST_ALL, "false"));
         report.add(found(lab)?);
         report.add(add_host(lab)?);
+        lab.ask(0, &["raft", "snapshot", "save", &ledger]).map(drop)
+    })?;
+    in_empty_lab(of_founders(1, 1), |lab| {
+        report.add(restore_with_shared_certificate(lab, &ledger)?);
         Ok(())
     })?;
     in_empty_lab(of_founders(1, 1), |lab| {
@@ -88,5 +94,18 @@ fn add_host(lab: &mut Lab) -> Result<Run, LabError> {
     run.check(!listed.contains("n4"), || format!("it has joined without a role: {listed}"));
     lab.ask(0, &["access", "grant", "n4", "node"])?;
     await_members(lab, FOUNDERS + 1)?;
+    Ok(run)
+}
+
+/// `ledger` is the file of a cluster that enforces roles.
+fn restore_with_shared_certificate(lab: &mut Lab, ledger: &str) -> Result<Run, LabError> {
+    let mut run = Run::new("enforced roles, restored into a cluster with a shared certificate");
+    lab.reconfigure_tls(0, &lab.authority.issue(&["any-host", &network::address(0)])?)?;
+    lab.start(0)?;
+    await_members(lab, 1)?;
+    let answer = lab.cli(0, &["raft", "snapshot", "restore", "--yes", ledger])?;
+    let is_refused = answer.code == Some(1) && answer.stderr.contains("don't name their nodes");
+    run.check(is_refused, || format!("the restore: {answer:?}"));
+    lab.ask(0, &["events"])?;
     Ok(run)
 }
