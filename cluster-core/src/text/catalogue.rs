@@ -1,5 +1,5 @@
-//! Everything that the cluster can say. Each declaration has an id, a name and an English template, in which `{0}` and
-//! `{1}` stand for its values. The crate `holdfast-language` has the translations.
+//! Everything that the cluster can say. Each declaration has an id, a name, and a template in English and in simplified
+//! Chinese. `{0}` and `{1}` stand for its values.
 //!
 //! The ledger stores the id, and the API shows the code: the module and the name, such as `events.node_joined`. So both
 //! keep their meaning and their values, and are never used again. `released.txt` lists those of released builds.
@@ -10,17 +10,18 @@ pub struct Declaration {
     pub id: u16,
     name: &'static str,
     pub english: &'static str,
+    pub chinese: &'static str,
 }
 
 /// Defines a constant for each template, and the list `ALL`.
 macro_rules! templates {
-    ($($id:literal $name:ident $english:literal)*) => {
+    ($($id:literal $name:ident $english:literal $chinese:literal)*) => {
         use crate::text::{Template, catalogue::Declaration, template::value_count};
 
         $(pub const $name: Template<{ value_count($english) }> = Template { id: $id, english: $english };)*
 
         pub(super) static ALL: &[Declaration] =
-            &[$(Declaration { id: $id, name: stringify!($name), english: $english }),*];
+            &[$(Declaration { id: $id, name: stringify!($name), english: $english, chinese: $chinese }),*];
     };
 }
 
@@ -59,9 +60,19 @@ pub fn all() -> impl Iterator<Item = (String, &'static Declaration)> {
 /// `None` for an id of a later release.
 #[must_use]
 pub fn code_of(id: u16) -> Option<String> {
+    with_subject(id).map(|(subject, declared)| declared.code(subject))
+}
+
+/// `None` for an id of a later release.
+#[must_use]
+pub fn declaration(id: u16) -> Option<&'static Declaration> {
+    with_subject(id).map(|(_, declared)| declared)
+}
+
+fn with_subject(id: u16) -> Option<(&'static str, &'static Declaration)> {
     SUBJECTS.iter().find_map(|(subject, all)| {
         let position = all.binary_search_by_key(&id, |declared| declared.id).ok()?;
-        Some(all[position].code(subject))
+        Some((*subject, &all[position]))
     })
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The English sentence is always stored, too. The API shows it, and so does a reader that doesn't know a code.
 //!
-//! Not here: other languages (the crate `holdfast-language`).
+//! Not here: putting a text into Chinese (the crate `holdfast-language`).
 
 pub mod catalogue;
 mod encoding;

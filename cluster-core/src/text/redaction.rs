@@ -21,7 +21,7 @@ impl Text {
 
 fn rebuild(part: &Part<'_>, may_stay: &impl Fn(&str) -> bool) -> Text {
     let nested = |kind: Kind, id: u16, parts: &[Part<'_>], word: fn(&str, &[Text]) -> String| {
-        let declared = catalogue::find(&catalogue::code_of(id)?)?;
+        let declared = catalogue::declaration(id)?;
         let values: Vec<Text> = parts.iter().map(|part| rebuild(part, may_stay)).collect();
         Some(Text { english: word(declared.english, &values), code: encoding::nest(kind, id, &values) })
     };

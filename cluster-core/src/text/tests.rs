@@ -24,6 +24,16 @@ fn ids_are_unique_and_in_order() {
 }
 
 #[test]
+fn both_languages_show_each_value() {
+    let values = |template: &str| Vec::from_iter((0..10).filter(|n| template.contains(&format!("{{{n}}}"))));
+    for (code, declared) in catalogue::all() {
+        let all = Vec::from_iter(0..value_count(declared.english));
+        assert_eq!(values(declared.english), all, "{code}");
+        assert_eq!(values(declared.chinese), all, "{code}");
+    }
+}
+
+#[test]
 fn a_filter_leaves_nothing_of_a_secret_in_the_values() {
     let text = alerts::RECOVERED.with(&[&"s3cret"]);
     assert!(text.clone().filtered(str::to_owned).has(alerts::RECOVERED));

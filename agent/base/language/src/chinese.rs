@@ -1,4 +1,4 @@
-//! The translations into simplified Chinese, from the files in `zh/`.
+//! Puts the parts of a text into simplified Chinese.
 
 use crate::Language;
 use cluster_core::text::{Part, catalogue, fill, value_count};
@@ -7,43 +7,18 @@ use std::{collections::BTreeMap, sync::LazyLock};
 /// The longest translation. A template may repeat a value, so nested ones could multiply its length.
 const BYTES_MAX: usize = 64 * 1_024;
 
-pub type Table = BTreeMap<String, String>;
+type Table = BTreeMap<String, String>;
 
-pub fn read(file: &str) -> Table {
+fn read(file: &str) -> Table {
     toml::from_str(file).expect("the built-in translations are valid")
 }
 
-macro_rules! code_files {
-    ($($subject:ident)*) => {
-        [$((stringify!($subject), include_str!(concat!("../zh/codes/", stringify!($subject), ".toml")))),*]
-    };
-}
-
-/// The template of each code in the catalogue.
-pub static CODES: LazyLock<Table> = LazyLock::new(|| {
-    let files = code_files! {
-        general alerts ends causes advice events records rejections delivery status evidence instances placement signs
-        system checks starts backups connections requests volumes secrets files relations maintenance
-        abilities compose databases protection standbys addresses profiles rehearsals
-    };
-    let with_codes =
-        |(subject, file)| read(file).into_iter().map(move |(name, line)| (format!("{subject}.{name}"), line));
-    files.into_iter().flat_map(with_codes).collect()
-});
 pub static LOG_RULES: LazyLock<Table> = LazyLock::new(|| read(include_str!("../zh/log-rules.toml")));
 pub static WORDS: LazyLock<Table> = LazyLock::new(|| read(include_str!("../zh/words.toml")));
-pub static NOTIFICATIONS: LazyLock<Table> = LazyLock::new(|| read(include_str!("../zh/notifications.toml")));
-/// The fixed phrases of the dashboard, by their English form.
-pub static PAGES: LazyLock<Table> = LazyLock::new(|| {
-    [include_str!("../zh/pages.toml"), include_str!("../zh/metrics.toml")]
-        .into_iter()
-        .flat_map(read)
-        .collect()
-});
 
 /// `None` if a part has an id that this build doesn't know, or other values than its template.
 pub fn render(part: &Part<'_>) -> Option<String> {
-    let template = |id: &u16| CODES.get(&catalogue::code_of(*id)?);
+    let template = |id: &u16| Some(catalogue::declaration(*id)?.chinese);
     let render_all = |parts: &[Part<'_>]| parts.iter().map(render).collect::<Option<Vec<String>>>();
     let chinese = match part {
         Part::Literal(text) | Part::Sentence(text) => (*text).to_owned(),

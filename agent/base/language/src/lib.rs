@@ -1,7 +1,7 @@
 //! Puts facts into words, in English or in simplified Chinese. No I/O.
 //!
 //! A text is translated by its code. Texts without a code, names, and the words of users and programs stay as they are.
-//! All translations are in `zh/`.
+//! A sentence has its Chinese text beside it. `zh/` has those of single words, and of the rules for logs.
 
 mod chinese;
 pub mod facts;
@@ -9,10 +9,9 @@ pub mod facts;
 mod tests;
 
 use cluster_core::{
-    text::{Text, ToText, fill},
+    text::{Text, ToText, fill, value_count},
     time::{self, Units},
 };
-use std::sync::LazyLock;
 
 const CHINESE_UNITS: Units = Units {
     ms: "毫秒",
@@ -62,9 +61,17 @@ impl Language {
         weighted.reduce(|best, next| if next.1 > best.1 { next } else { best }).map(|(language, _)| language)
     }
 
-    /// Looks a key up, unless the language is English.
-    fn find(self, table: &'static LazyLock<chinese::Table>, key: &str) -> Option<&'static str> {
-        (self == Self::Chinese).then(|| table.get(key))?.map(String::as_str)
+    #[must_use]
+    pub const fn choose<'t>(self, english: &'t str, chinese: &'t str) -> &'t str {
+        match self {
+            Self::English => english,
+            Self::Chinese => chinese,
+        }
+    }
+
+    /// `None` in English.
+    fn find_word(self, word: &str) -> Option<&'static str> {
+        (self == Self::Chinese).then(|| chinese::WORDS.get(word))?.map(String::as_str)
     }
 
     /// A text of the cluster. It stays English if it has no code that this build knows.
@@ -78,13 +85,13 @@ impl Language {
     #[must_use]
     pub fn word(self, word: &str) -> String {
         let word = word.replace('_', " ");
-        self.find(&chinese::WORDS, &word).map_or(word, str::to_owned)
+        self.find_word(&word).map_or(word, str::to_owned)
     }
 
     /// The translated name of a built-in alert. Only these words begin with a capital letter.
     #[must_use]
     pub fn alert_name(self, alert: &str) -> Option<&'static str> {
-        self.find(&chinese::WORDS, alert).filter(|_| alert.starts_with(char::is_uppercase))
+        self.find_word(alert).filter(|_| alert.starts_with(char::is_uppercase))
     }
 
     #[must_use]
@@ -103,18 +110,14 @@ impl Language {
 
     /// A phrase of the dashboard, with `{0}`, `{1}` and so on replaced.
     #[must_use]
-    pub fn say(self, phrase: &str, values: &[String]) -> String {
-        fill(self.find(&chinese::PAGES, phrase).unwrap_or(phrase), values)
+    pub fn say(self, english: &str, chinese: &str, values: &[String]) -> String {
+        debug_assert_eq!(value_count(english), value_count(chinese), "{english}");
+        fill(self.choose(english, chinese), values)
     }
 
-    /// `one` if `count` is 1, and `many` otherwise. `{0}` is the count.
+    /// In English, `one` if `count` is 1, and `many` otherwise. `{0}` is the count.
     #[must_use]
-    pub fn count(self, count: u64, one: &str, many: &str) -> String {
-        self.say(if count == 1 { one } else { many }, &[count.to_string()])
-    }
-
-    #[must_use]
-    pub fn notification_phrase(self, phrase: &'static str) -> &'static str {
-        self.find(&chinese::NOTIFICATIONS, phrase).unwrap_or(phrase)
+    pub fn count(self, count: u64, one: &str, many: &str, chinese: &str) -> String {
+        fill(self.choose(if count == 1 { one } else { many }, chinese), &[count.to_string()])
     }
 }

@@ -1,18 +1,13 @@
 use super::*;
 use cluster_core::{
-    metrics::{Metric, Scope},
+    metrics::Metric,
     text::{
         Template, Text, ToText,
-        catalogue::{self, alerts, causes, events, general, signs},
-        value_count,
+        catalogue::{alerts, causes, events, general, signs},
     },
 };
 use holdfast_proto::v1;
-use std::{
-    collections::BTreeSet,
-    fs,
-    path::{Path, PathBuf},
-};
+use std::{fs, path::Path};
 
 #[test]
 fn the_browsers_preference_counts() {
@@ -33,53 +28,10 @@ fn the_browsers_preference_counts() {
 #[test]
 fn placeholders_are_replaced_once() {
     let say = |text: &str, values: &[&str]| {
-        Language::English.say(text, &values.iter().map(|v| (*v).to_owned()).collect::<Vec<_>>())
+        Language::English.say(text, text, &values.iter().map(|v| (*v).to_owned()).collect::<Vec<_>>())
     };
     assert_eq!(say("{1} of {0}", &["{1}", "b"]), "b of {1}");
     assert_eq!(say("a {b} {", &[]), "a {b} {");
-}
-
-/// The texts in `_("…")`, `_n(n, "…", "…")`, `say("…"` and `count(n, "…", "…")`.
-fn used() -> BTreeSet<String> {
-    let here = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../front/dashboard");
-    let folders = ["templates", "src", "src/pages"].map(|folder| fs::read_dir(here.join(folder)).unwrap());
-    let files = folders.into_iter().flatten().map(|entry| entry.unwrap().path());
-    let is_source = |file: &PathBuf| file.extension().is_some();
-    let mut texts = BTreeSet::new();
-    for file in files.filter(is_source) {
-        let text = fs::read_to_string(&file).unwrap();
-        let text = text.split("#[cfg(test)]").next().unwrap();
-        for start in [" _(", "(_(", " _n(", "(_n(", ".say(", ".count("] {
-            texts.extend(text.match_indices(start).flat_map(|(at, _)| literals(&text[at + start.len()..])));
-        }
-    }
-    texts
-}
-
-/// The string literals among the arguments of a call.
-fn literals(mut arguments: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    while let Some(open) = arguments.find(['"', ')', '&']).filter(|at| arguments[*at..].starts_with('"')) {
-        let (text, rest) = arguments[open + 1..].split_once('"').expect("a literal ends");
-        found.push(text.to_owned());
-        arguments = rest;
-    }
-    found
-}
-
-#[test]
-fn every_phrase_of_the_dashboard_has_a_translation_and_every_translation_a_use() {
-    let used = used();
-    assert!(used.len() > 100, "{used:?}");
-    let texts = &chinese::read(include_str!("../zh/pages.toml"));
-    let missing: Vec<&String> = used.iter().filter(|text| !texts.contains_key(*text)).collect();
-    assert!(missing.is_empty(), "add to zh/pages.toml: {missing:#?}");
-    let unused: Vec<&String> = texts.keys().filter(|text| !used.contains(*text)).collect();
-    assert!(unused.is_empty(), "remove from zh/pages.toml: {unused:#?}");
-    for (english, chinese) in texts {
-        let numbers = |text: &str| (0..3).filter(|n| text.contains(&format!("{{{n}}}"))).collect::<Vec<_>>();
-        assert_eq!(numbers(english), numbers(chinese), "{english}");
-    }
 }
 
 #[test]
@@ -109,24 +61,6 @@ fn placeholders(template: &str) -> Vec<usize> {
 }
 
 #[test]
-fn every_code_has_a_translation_with_the_same_values() {
-    for (code, declared) in catalogue::all() {
-        let (subject, name) = code.split_once('.').unwrap();
-        let Some(chinese) = chinese::CODES.get(&code) else {
-            panic!("add a line `{name} = \"…\"` to agent/base/language/zh/codes/{subject}.toml");
-        };
-        assert_eq!(
-            placeholders(declared.english),
-            Vec::from_iter(0..value_count(declared.english)),
-            "{code}"
-        );
-        assert_eq!(placeholders(chinese), placeholders(declared.english), "{code}");
-    }
-    let unused: Vec<&String> = chinese::CODES.keys().filter(|code| catalogue::find(code).is_none()).collect();
-    assert!(unused.is_empty(), "remove from zh/codes: {unused:?}");
-}
-
-#[test]
 fn every_log_rule_has_a_translation_with_the_same_values() {
     let mut count = 0;
     for file in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../observe/logs/rules")).unwrap()
@@ -148,8 +82,6 @@ fn every_log_rule_has_a_translation_with_the_same_values() {
 fn every_metric_has_a_translation() {
     for metric in Metric::ALL {
         assert!(!Language::Chinese.word(metric.name()).is_ascii(), "{metric:?}");
-        let is_explained = metric.scope() == Scope::Host;
-        assert!(!is_explained || chinese::PAGES.contains_key(metric.meaning()), "{metric:?}");
     }
 }
 

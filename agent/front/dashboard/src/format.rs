@@ -27,8 +27,8 @@ pub fn ago(language: Language, time: Option<&str>, now_ms: u64) -> String {
     match time.and_then(milliseconds) {
         None => NOTHING.to_owned(),
         Some(at) => match now_ms.saturating_sub(at) {
-            0..1_000 => language.say("just now", &[]),
-            ms => language.say("{0} ago", &[language.duration(ms / 1_000 * 1_000)]),
+            0..1_000 => language.say("just now", "刚刚", &[]),
+            ms => language.say("{0} ago", "{0}前", &[language.duration(ms / 1_000 * 1_000)]),
         },
     }
 }
@@ -46,7 +46,7 @@ pub fn span(language: Language, ms: &Value) -> String {
 /// Rounded down, so that 99.9999 % isn't shown as 100 %.
 pub fn percent(language: Language, ratio: &Value) -> String {
     let text = |ratio: f64| format!("{:.3}", (ratio * 100_000.0).floor() / 1_000.0);
-    number(ratio).map_or_else(|| NOTHING.to_owned(), |ratio| language.say("{0} %", &[text(ratio)]))
+    number(ratio).map_or_else(|| NOTHING.to_owned(), |ratio| language.say("{0} %", "{0}%", &[text(ratio)]))
 }
 
 pub fn bytes(bytes: &Value) -> String {

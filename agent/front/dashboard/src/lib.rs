@@ -7,6 +7,7 @@ mod chart;
 mod condition;
 mod format;
 pub mod pages;
+mod phrases;
 mod sentence;
 mod template;
 mod unusual;

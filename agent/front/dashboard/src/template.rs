@@ -1,6 +1,6 @@
 //! The templates, with their functions and filters. Everything that they insert is escaped.
 
-use crate::{Language, format, sentence};
+use crate::{Language, format, phrases, sentence};
 use minijinja::{
     Environment, HtmlEscape, State, UndefinedBehavior, Value, syntax::SyntaxConfig, value::Rest,
 };
@@ -8,7 +8,11 @@ use std::sync::LazyLock;
 
 macro_rules! templates {
     ($($name:literal)*) => {
-        &[$(($name, include_str!(concat!("../templates/", $name)))),*]
+        &[$(const {
+            let text = include_str!(concat!("../templates/", $name));
+            assert!(phrases::are_translated(text), concat!("a phrase in ", $name, " lacks its Chinese text, or a value"));
+            ($name, text)
+        }),*]
     };
 }
 
@@ -23,12 +27,18 @@ static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
     let syntax = SyntaxConfig::builder().trim_blocks(true).lstrip_blocks(true).build();
     environment.set_syntax(syntax.expect("the default delimiters are valid"));
     environment.set_undefined_behavior(UndefinedBehavior::Chainable);
-    environment.add_function("_", |state: &State<'_, '_>, text: &str, values: Rest<Value>| {
-        say(language(state), text, &values)
-    });
-    environment.add_function("_n", |state: &State<'_, '_>, count: u64, one: &str, many: &str| {
-        language(state).count(count, one, many)
-    });
+    environment.add_function(
+        "_",
+        |state: &State<'_, '_>, english: &str, chinese: &str, values: Rest<Value>| {
+            say(language(state), english, chinese, &values)
+        },
+    );
+    environment.add_function(
+        "_n",
+        |state: &State<'_, '_>, count: u64, one: &str, many: &str, chinese: &str| {
+            language(state).count(count, one, many, chinese)
+        },
+    );
     environment.add_filter("word", |state: &State<'_, '_>, word: Value| {
         word.as_str().map_or_else(|| "–".to_owned(), |word| language(state).word(word))
     });
@@ -77,13 +87,13 @@ fn language(state: &State<'_, '_>) -> Language {
 }
 
 /// The translated text with its values. Values that are HTML, such as times and links, stay HTML.
-fn say(language: Language, text: &str, values: &[Value]) -> Value {
+fn say(language: Language, english: &str, chinese: &str, values: &[Value]) -> Value {
     let has_html = values.iter().any(Value::is_safe);
     let shown = |value: &Value| {
         let text = value.to_string();
         if has_html && !value.is_safe() { HtmlEscape(&text).to_string() } else { text }
     };
-    let said = language.say(text, &values.iter().map(shown).collect::<Vec<_>>());
+    let said = language.say(english, chinese, &values.iter().map(shown).collect::<Vec<_>>());
     if has_html { Value::from_safe_string(said) } else { Value::from(said) }
 }
 

@@ -124,9 +124,8 @@ fn chart(
     }
     .svg()?;
     let (from, until) = (of_milliseconds(points.first()?.at_ms), of_milliseconds(until_ms));
-    Some(
-        context! { name, of, meaning => language.say(metric.meaning(), &[]), least, most, last, svg, from, until },
-    )
+    let meaning = language.choose(metric.meaning(), metric.meaning_in_chinese());
+    Some(context! { name, of, meaning, least, most, last, svg, from, until })
 }
 
 fn shown(value: f64, unit: Unit) -> String {

@@ -37,12 +37,12 @@ pub enum Message {
 impl Message {
     fn text(self, language: Language) -> String {
         match self {
-            Self::LoginNeeded => language.say("Log in to see this page", &[]),
-            Self::SessionEnded => language.say("Your session has ended", &[]),
-            Self::LinkInvalid => language.say("This link isn't valid any more", &[]),
-            Self::NotFound => language.say("There is no such page", &[]),
-            Self::Failed => language.say("That didn't work", &[]),
-            Self::NotServed => language.say("The dashboard isn't served here", &[]),
+            Self::LoginNeeded => language.say("Log in to see this page", "请登录后查看此页面", &[]),
+            Self::SessionEnded => language.say("Your session has ended", "会话已结束", &[]),
+            Self::LinkInvalid => language.say("This link isn't valid any more", "此链接已失效", &[]),
+            Self::NotFound => language.say("There is no such page", "没有这个页面", &[]),
+            Self::Failed => language.say("That didn't work", "操作失败", &[]),
+            Self::NotServed => language.say("The dashboard isn't served here", "此地址不提供仪表板", &[]),
         }
     }
 }

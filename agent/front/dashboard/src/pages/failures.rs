@@ -90,11 +90,11 @@ fn different(lines: &[Text]) -> Vec<Value> {
 fn phases(language: Language, failure: &Failure, now_ms: u64) -> Vec<Value> {
     let Some(first) = begin(failure) else { return Vec::new() };
     let ends = [
-        ("detect", language.say("Detection", &[]), failure.declared_at.as_ref()),
-        ("decide", language.say("Decision", &[]), failure.revoked_at.as_ref()),
-        ("fence", language.say("Fencing", &[]), failure.safe_at.as_ref()),
-        ("start", language.say("Start", &[]), failure.started_at.as_ref()),
-        ("check", language.say("Until healthy", &[]), failure.recovered_at.as_ref()),
+        ("detect", language.say("Detection", "检测", &[]), failure.declared_at.as_ref()),
+        ("decide", language.say("Decision", "决策", &[]), failure.revoked_at.as_ref()),
+        ("fence", language.say("Fencing", "隔离", &[]), failure.safe_at.as_ref()),
+        ("start", language.say("Start", "启动", &[]), failure.started_at.as_ref()),
+        ("check", language.say("Until healthy", "等待健康", &[]), failure.recovered_at.as_ref()),
     ];
     let is_open = !has_ended(failure);
     let times = ends.iter().filter_map(|(.., at)| at.map(milliseconds));
@@ -115,7 +115,7 @@ fn phases(language: Language, failure: &Failure, now_ms: u64) -> Vec<Value> {
         from = at;
     }
     if is_open {
-        phases.push(phase("open", language.say("Not recovered yet", &[]), from, last.max(from)));
+        phases.push(phase("open", language.say("Not recovered yet", "尚未恢复", &[]), from, last.max(from)));
     }
     phases
 }
@@ -129,17 +129,21 @@ fn story(language: Language, failure: &Failure) -> Vec<Value> {
         Some((moment.at?, language.text(&facts::text(&moment.text, moment.text_fact.as_ref()))))
     });
     let is_node = failure.subject.as_ref().is_some_and(|subject| subject.kind == "node");
-    let back = if is_node { language.say("It is back", &[]) } else { language.say("It serves again", &[]) };
+    let back = if is_node {
+        language.say("It is back", "已恢复在线", &[])
+    } else {
+        language.say("It serves again", "已恢复服务", &[])
+    };
     let by = [failure.acknowledged_by().to_owned()];
     let times = [
-        (failure.last_seen_at, language.say("Last seen", &[])),
-        (failure.declared_at, language.say("Declared failed", &[])),
-        (failure.revoked_at, language.say("Its lease is revoked", &[])),
-        (failure.safe_at, language.say("Safe to start elsewhere", &[])),
-        (failure.started_at, language.say("Started", &[])),
+        (failure.last_seen_at, language.say("Last seen", "最后一次正常", &[])),
+        (failure.declared_at, language.say("Declared failed", "判定为故障", &[])),
+        (failure.revoked_at, language.say("Its lease is revoked", "撤销租约", &[])),
+        (failure.safe_at, language.say("Safe to start elsewhere", "可以安全地在别处启动", &[])),
+        (failure.started_at, language.say("Started", "启动", &[])),
         (failure.recovered_at, back),
-        (failure.closed_at, language.say("Closed without a recovery", &[])),
-        (failure.acknowledged_at, language.say("Acknowledged by {0}", &by)),
+        (failure.closed_at, language.say("Closed without a recovery", "未恢复即关闭", &[])),
+        (failure.acknowledged_at, language.say("Acknowledged by {0}", "由 {0} 确认", &by)),
     ];
     let times = times.into_iter().filter_map(|(at, text)| Some((at?, text)));
     let mut moments: Vec<(Timestamp, String)> =
@@ -164,8 +168,16 @@ fn steps(language: Language, steps: &[Step]) -> Vec<(Timestamp, String)> {
             [nodes.len().to_string(), language.names(&Vec::from_iter(BTreeSet::from_iter(nodes))), within];
         let text = match steps.len() {
             // The ledger has dropped earlier ones.
-            STEPS_MAX.. => language.say("Further tries on {1} failed: {0} or more within {2}", &values),
-            _ => language.say("Further tries on {1} failed: {0} within {2}", &values),
+            STEPS_MAX.. => language.say(
+                "Further tries on {1} failed: {0} or more within {2}",
+                "在 {1} 上的后续尝试均失败：{2}内至少 {0} 次",
+                &values,
+            ),
+            _ => language.say(
+                "Further tries on {1} failed: {0} within {2}",
+                "在 {1} 上的后续尝试均失败：{2}内共 {0} 次",
+                &values,
+            ),
         };
         Some((began, text))
     };
@@ -175,21 +187,27 @@ fn steps(language: Language, steps: &[Step]) -> Vec<(Timestamp, String)> {
 fn describe(language: Language, step: &Step) -> String {
     let to = [step.to().to_owned()];
     let what = match step.action() {
-        StepAction::Restart => language.say("Restart on {0}", &to),
-        StepAction::Restore => language.say("Restore of its data on {0}", &to),
-        StepAction::Migrate => language.say("Move to {0}", &to),
-        StepAction::Fence => language.say("Its host is switched off", &[]),
-        StepAction::Page | StepAction::Unspecified => language.say("Given up: a person is needed", &[]),
+        StepAction::Restart => language.say("Restart on {0}", "在 {0} 上重启", &to),
+        StepAction::Restore => language.say("Restore of its data on {0}", "在 {0} 上恢复数据", &to),
+        StepAction::Migrate => language.say("Move to {0}", "迁移到 {0}", &to),
+        StepAction::Fence => language.say("Its host is switched off", "关闭它的主机", &[]),
+        StepAction::Page | StepAction::Unspecified => {
+            language.say("Given up: a person is needed", "已放弃自动恢复，需要人工处理", &[])
+        }
     };
     let what = match step.outcome() {
         "" | "paged" => what,
-        "superseded" => language.say("{0}: {1}", &[what, language.say("it failed again", &[])]),
-        outcome => language.say("{0}: {1}", &[what, language.word(outcome)]),
+        "superseded" => {
+            language.say("{0}: {1}", "{0}：{1}", &[what, language.say("it failed again", "再次失败", &[])])
+        }
+        outcome => language.say("{0}: {1}", "{0}：{1}", &[what, language.word(outcome)]),
     };
     match step.detail() {
         "" => what,
-        detail => {
-            language.say("{0} ({1})", &[what, language.text(&facts::text(detail, step.detail_fact.as_ref()))])
-        }
+        detail => language.say(
+            "{0} ({1})",
+            "{0}（{1}）",
+            &[what, language.text(&facts::text(detail, step.detail_fact.as_ref()))],
+        ),
     }
 }

@@ -87,11 +87,12 @@ fn headline(
 ) -> String {
     if status.leader.is_none() && status.health() == Health::Degraded {
         // The agent has only just started.
-        return language.say("No leader is known yet.", &[]);
+        return language.say("No leader is known yet.", "尚不知道主节点。", &[]);
     }
     if status.leader.is_none() {
         return language.say(
             "There is no leader: nothing is moved or changed until a majority of the voters is back.",
+            "没有主节点：在多数投票节点恢复之前，不会迁移或更改任何内容。",
             &[],
         );
     }
@@ -109,21 +110,54 @@ fn headline(
     let troubled = nodes(&["suspect", "agent gone", "agent stalled", "sick", "quarantined"]);
     let unsent = u64::from(status.notifications_failed);
     let facts = [
-        (down, language.count(down, "{0} workload is down.", "{0} workloads are down.")),
-        (dead, language.count(dead, "{0} host is lost.", "{0} hosts are lost.")),
-        (lacking, language.count(lacking, "{0} workload lacks instances.", "{0} workloads lack instances.")),
+        (
+            down,
+            language.count(down, "{0} workload is down.", "{0} workloads are down.", "{0} 个工作负载中断。"),
+        ),
+        (dead, language.count(dead, "{0} host is lost.", "{0} hosts are lost.", "{0} 台主机失联。")),
+        (
+            lacking,
+            language.count(
+                lacking,
+                "{0} workload lacks instances.",
+                "{0} workloads lack instances.",
+                "{0} 个工作负载实例不足。",
+            ),
+        ),
         (
             failing,
-            language.count(failing, "{0} workload fails its checks.", "{0} workloads fail their checks."),
+            language.count(
+                failing,
+                "{0} workload fails its checks.",
+                "{0} workloads fail their checks.",
+                "{0} 个工作负载未通过检查。",
+            ),
         ),
-        (at_risk, language.count(at_risk, "{0} workload is at risk.", "{0} workloads are at risk.")),
-        (troubled, language.count(troubled, "{0} host has a problem.", "{0} hosts have a problem.")),
+        (
+            at_risk,
+            language.count(
+                at_risk,
+                "{0} workload is at risk.",
+                "{0} workloads are at risk.",
+                "{0} 个工作负载有风险。",
+            ),
+        ),
+        (
+            troubled,
+            language.count(
+                troubled,
+                "{0} host has a problem.",
+                "{0} hosts have a problem.",
+                "{0} 台主机有问题。",
+            ),
+        ),
         (
             unsent,
             language.count(
                 unsent,
                 "{0} notification wasn't delivered.",
                 "{0} notifications weren't delivered.",
+                "{0} 条通知未送达。",
             ),
         ),
     ];
@@ -131,12 +165,15 @@ fn headline(
         facts.into_iter().filter(|(count, _)| *count > 0).map(|(_, fact)| fact).collect();
     if next.map_or(facts.is_empty() && warnings > 0, |next| matches!(next, NextStep::Alert(_))) {
         // Without their number, as only the most important ones are known here.
-        facts.push(language.count(warnings, "An alert is firing.", "Alerts are firing."));
+        facts.push(match warnings {
+            1 => language.say("An alert is firing.", "有告警正在触发。", &[]),
+            _ => language.say("Alerts are firing.", "有多条告警正在触发。", &[]),
+        });
     }
     match (facts.is_empty(), status.health()) {
         (false, _) => paragraph(language, &facts),
-        (true, Health::Healthy) if next.is_none() => language.say("All is well.", &[]),
-        (true, _) => language.say("Something needs attention.", &[]),
+        (true, Health::Healthy) if next.is_none() => language.say("All is well.", "一切正常。", &[]),
+        (true, _) => language.say("Something needs attention.", "有情况需要处理。", &[]),
     }
 }
 

@@ -44,23 +44,26 @@ pub fn of(language: Language) -> &'static Phrases {
 
 impl Phrases {
     fn new(language: Language) -> Self {
-        let say = |english| language.notification_phrase(english);
+        let say = |english, chinese| language.choose(english, chinese);
         Self {
             tag: language.tag(),
-            firing: say("FIRING"),
-            resolved: say("RESOLVED"),
-            info: say("Info"),
-            warning: say("Warning"),
-            critical: say("Critical"),
-            since: say("since"),
-            until: say("until"),
-            failure: say("failure"),
-            runbook: say("What to do"),
-            acknowledge: say("Acknowledge"),
-            and: say("and"),
-            more: say("more"),
-            repeated: say("You may have been told this before."),
-            escalated: say("This is an escalation: the first message got no acknowledgement in time."),
+            firing: say("FIRING", "告警"),
+            resolved: say("RESOLVED", "恢复"),
+            info: say("Info", "提示"),
+            warning: say("Warning", "警告"),
+            critical: say("Critical", "严重"),
+            since: say("since", "开始于"),
+            until: say("until", "结束于"),
+            failure: say("failure", "故障编号"),
+            runbook: say("What to do", "处理方法"),
+            acknowledge: say("Acknowledge", "确认告警"),
+            and: say("and", "另有"),
+            more: say("more", "条"),
+            repeated: say("You may have been told this before.", "本通知可能重复发送。"),
+            escalated: say(
+                "This is an escalation: the first message got no acknowledgement in time.",
+                "这是升级通知：首次通知未被及时确认。",
+            ),
             language,
         }
     }
