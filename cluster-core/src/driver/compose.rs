@@ -1,21 +1,18 @@
 //! The containers of a Compose project.
 
-use super::{Capabilities, Driver, Interface};
+use super::{Capabilities, Driver, Interface, Shares};
 use crate::{
-    ledger::{ComposeSpec, Rejection, WorkloadSpec, check_project},
+    database::volume::Volume,
+    host::OtherNetworks,
+    ledger::{ComposeSpec, Ledger, PinnedImage, Rejection, WorkloadSpec, check_project},
     text::{Text, catalogue::compose},
 };
+use std::collections::BTreeMap;
 
 impl WorkloadSpec {
     #[must_use]
     pub fn compose(&self) -> Option<&ComposeSpec> {
         if let Driver::Compose(project) = &self.driver { Some(project) } else { None }
-    }
-
-    /// As in `ComposeSpec`.
-    #[must_use]
-    pub fn lenders(&self) -> &[String] {
-        self.compose().map_or(&[], |project| &project.lenders)
     }
 
     /// Whether it is a project with `ComposeSpec::as_compose`.
@@ -28,14 +25,12 @@ impl WorkloadSpec {
 impl Interface for Box<ComposeSpec> {
     fn capabilities(&self) -> Capabilities {
         Capabilities {
-            section: "compose",
-            runs_host_command: false,
             uses_containers: true,
-            limits_resources: false,
-            publishes_ports: false,
-            checks_files_inside: false,
-            has_own_reload: false,
             stop_defaults: Some("service"),
+            updates_in_place: true,
+            defined_in_secret: true,
+            imports_data: true,
+            ..Capabilities::basic("compose")
         }
     }
 
@@ -67,5 +62,35 @@ impl Interface for Box<ComposeSpec> {
 
     fn has_own_network(&self) -> bool {
         true
+    }
+
+    fn services(&self) -> Option<&BTreeMap<String, PinnedImage>> {
+        Some(&self.images)
+    }
+
+    fn shares(&self) -> Shares<'_> {
+        let ComposeSpec { host_paths, networks, volumes, bound_ports, lenders, directories, .. } = &**self;
+        Shares { host_paths, networks, volumes, bound_ports, lenders, directories }
+    }
+
+    fn other_networks(&self, ledger: &Ledger) -> OtherNetworks {
+        let mut found = OtherNetworks::default();
+        if !self.as_compose {
+            return found;
+        }
+        for project in Volume::all(ledger).filter_map(|volume| volume.service()?.spec.compose()) {
+            found.fixed_subnets.extend(project.subnets.iter().cloned());
+            found.joined.extend(
+                project.external_networks.iter().filter(|name| self.networks.contains(*name)).cloned(),
+            );
+            let joined =
+                project.network_settings.iter().filter(|(name, _)| self.external_networks.contains(name));
+            found.settings.extend(joined.map(|(name, settings)| (name.clone(), settings.clone())));
+        }
+        found
+    }
+
+    fn migrates_at_start(&self) -> bool {
+        self.as_compose
     }
 }

@@ -42,14 +42,12 @@ pub enum Pull {
 impl Interface for DockerSpec {
     fn capabilities(&self) -> Capabilities {
         Capabilities {
-            section: "docker",
-            runs_host_command: false,
             uses_containers: true,
             limits_resources: true,
             publishes_ports: true,
             checks_files_inside: true,
-            has_own_reload: false,
             stop_defaults: Some("image"),
+            ..Capabilities::basic("docker")
         }
     }
 

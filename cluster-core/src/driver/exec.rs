@@ -14,16 +14,7 @@ pub struct Process;
 
 impl Interface for Process {
     fn capabilities(&self) -> Capabilities {
-        Capabilities {
-            section: "exec",
-            runs_host_command: true,
-            uses_containers: false,
-            limits_resources: true,
-            publishes_ports: false,
-            checks_files_inside: false,
-            has_own_reload: false,
-            stop_defaults: None,
-        }
+        Capabilities { runs_host_command: true, limits_resources: true, ..Capabilities::basic("exec") }
     }
 
     fn validate(&self, _spec: &WorkloadSpec) -> Result<(), Rejection> {

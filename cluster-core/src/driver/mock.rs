@@ -14,16 +14,7 @@ pub struct MockSpec {
 
 impl Interface for MockSpec {
     fn capabilities(&self) -> Capabilities {
-        Capabilities {
-            section: "mock",
-            runs_host_command: false,
-            uses_containers: false,
-            limits_resources: false,
-            publishes_ports: false,
-            checks_files_inside: false,
-            has_own_reload: false,
-            stop_defaults: None,
-        }
+        Capabilities::basic("mock")
     }
 
     fn validate(&self, _spec: &WorkloadSpec) -> Result<(), Rejection> {

@@ -11,11 +11,13 @@ pub mod mock;
 pub mod systemd;
 
 use crate::{
-    ledger::{ComposeSpec, Rejection, WorkloadSpec},
+    host::OtherNetworks,
+    ledger::{ComposeSpec, Ledger, PinnedImage, Rejection, WorkloadSpec},
     text::Text,
 };
-use core::ops::Deref;
+use core::{net::SocketAddr, ops::Deref};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// Declares the variant of each driver, and the way from that variant to its [`Interface`].
 macro_rules! drivers {
@@ -68,6 +70,43 @@ pub struct Capabilities {
     pub has_own_reload: bool,
     /// What provides the settings for a stop that the workload's file leaves out, as a word for people.
     pub stop_defaults: Option<&'static str>,
+    /// A running instance takes on new files, secrets and fixed ports by recreating the affected containers.
+    pub updates_in_place: bool,
+    /// Each version has its definition in a secret, which a rollback needs.
+    pub defined_in_secret: bool,
+    /// It copies existing data into its volume itself. So the volume's path says nothing about that data.
+    pub imports_data: bool,
+}
+
+impl Capabilities {
+    /// Those of a driver that can only start and stop its service.
+    const fn basic(section: &'static str) -> Self {
+        Self {
+            section,
+            runs_host_command: false,
+            uses_containers: false,
+            limits_resources: false,
+            publishes_ports: false,
+            checks_files_inside: false,
+            has_own_reload: false,
+            stop_defaults: None,
+            updates_in_place: false,
+            defined_in_secret: false,
+            imports_data: false,
+        }
+    }
+}
+
+/// What a service shares with its host and with other workloads, beside what the workload's file names. `ComposeSpec`
+/// explains the fields.
+#[derive(Clone, Copy, Debug)]
+pub struct Shares<'s> {
+    pub host_paths: &'s [String],
+    pub networks: &'s [String],
+    pub volumes: &'s [String],
+    pub bound_ports: &'s [SocketAddr],
+    pub lenders: &'s [String],
+    pub directories: &'s BTreeMap<String, String>,
 }
 
 /// What the cluster's decisions need to know of a driver. `spec` is the workload that has these settings.
@@ -111,5 +150,38 @@ pub trait Interface {
     /// Each is the text of a `BindMount`.
     fn bind_mounts(&self) -> &[String] {
         &[]
+    }
+
+    /// The name and the image of each part of a service that has several. `None`: it has no parts.
+    fn services(&self) -> Option<&BTreeMap<String, PinnedImage>> {
+        None
+    }
+
+    fn shares(&self) -> Shares<'_> {
+        let directories = const { &BTreeMap::new() };
+        Shares { host_paths: &[], networks: &[], volumes: &[], bound_ports: &[], lenders: &[], directories }
+    }
+
+    /// What it must know about the networks of other workloads before it creates its own.
+    fn other_networks(&self, _ledger: &Ledger) -> OtherNetworks {
+        OtherNetworks::default()
+    }
+
+    /// Whether it may migrate its data before it is ready. Then no time limit and no restart may interrupt its start.
+    fn migrates_at_start(&self) -> bool {
+        false
+    }
+}
+
+impl WorkloadSpec {
+    /// The other workloads whose replicated directories it mounts.
+    #[must_use]
+    pub fn lenders(&self) -> &[String] {
+        self.driver.shares().lenders
+    }
+
+    /// The images that the agents copy to each other.
+    pub fn local_images(&self) -> impl Iterator<Item = &PinnedImage> {
+        self.driver.services().into_iter().flat_map(BTreeMap::values).filter(|image| image.is_local())
     }
 }

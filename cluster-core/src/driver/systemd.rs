@@ -62,16 +62,7 @@ impl Driver {
 
 impl Interface for UnitSpec {
     fn capabilities(&self) -> Capabilities {
-        Capabilities {
-            section: "systemd",
-            runs_host_command: false,
-            uses_containers: false,
-            limits_resources: false,
-            publishes_ports: false,
-            checks_files_inside: false,
-            has_own_reload: true,
-            stop_defaults: Some("unit"),
-        }
+        Capabilities { has_own_reload: true, stop_defaults: Some("unit"), ..Capabilities::basic("systemd") }
     }
 
     fn validate(&self, spec: &WorkloadSpec) -> Result<(), Rejection> {

@@ -69,30 +69,13 @@ impl Provision {
             file_access: workload.file_access.clone(),
             volume,
             used_volumes: held.filter_map(with_path).collect(),
-            networks: OtherNetworks::of(ledger, workload),
+            networks: workload.spec.driver.other_networks(ledger),
         }
     }
 
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
-    }
-}
-
-impl OtherNetworks {
-    fn of(ledger: &Ledger, workload: &Workload) -> Self {
-        let mut found = Self::default();
-        let Some(own) = workload.spec.compose().filter(|project| project.as_compose) else { return found };
-        for project in Volume::all(ledger).filter_map(|volume| volume.service()?.spec.compose()) {
-            found.fixed_subnets.extend(project.subnets.iter().cloned());
-            found.joined.extend(
-                project.external_networks.iter().filter(|name| own.networks.contains(*name)).cloned(),
-            );
-            let joined =
-                project.network_settings.iter().filter(|(name, _)| own.external_networks.contains(name));
-            found.settings.extend(joined.map(|(name, settings)| (name.clone(), settings.clone())));
-        }
-        found
     }
 }
 

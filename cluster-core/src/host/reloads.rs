@@ -85,8 +85,9 @@ impl Host {
         let has_secrets = self.around.newest_secret(order.spec.secret_names()) >= order.secrets_through;
         let target = &self.instances[&instance];
         // A Compose project may need the new files to get ready.
-        let recreates_containers =
-            order.spec.compose().is_some() && target.running().is_some() && target.paused_since().is_none();
+        let recreates_containers = order.spec.driver.capabilities().updates_in_place
+            && target.running().is_some()
+            && target.paused_since().is_none();
         let can_reload = target.serves() || recreates_containers;
         if !can_reload || !has_secrets {
             return None;

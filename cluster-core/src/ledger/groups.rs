@@ -43,7 +43,7 @@ fn resources(project: &ComposeSpec) -> impl Iterator<Item = Resource<'_>> {
 
 /// Whether it may follow another workload without `placement.with`. A project of release 0.3 stays where it is.
 fn follows_neighbours(workload: &Workload) -> bool {
-    workload.spec.storage.has_volume() && workload.spec.compose().is_some_and(|project| project.as_compose)
+    workload.spec.storage.has_volume() && workload.spec.runs_as_compose()
 }
 
 /// The workloads that name no other, and must share a host because of their projects.

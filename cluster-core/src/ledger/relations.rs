@@ -105,14 +105,14 @@ impl<'l> Planned<'l> {
         }
         let Some(present) = self.ledger.workloads.get(&spec.name) else { return Ok(()) };
         let mounts = |lender: &WorkloadSpec, path: &str| {
-            let places = lender.compose().into_iter().flat_map(|project| project.directories.values());
+            let places = lender.driver.shares().directories.values();
             let data = Path::new(lender.data_directory().unwrap_or_default());
             places
                 .map(|place| data.join(place))
                 .any(|live| live.starts_with(data) && Path::new(path).starts_with(live))
         };
         for borrower in Volume::all(self.ledger).filter_map(|volume| self.get(volume.service_name)) {
-            let directories = borrower.compose().into_iter().flat_map(|project| &project.directories);
+            let directories = borrower.driver.shares().directories.iter();
             for (source, path) in directories.filter(|_| borrower.lenders().contains(&spec.name)) {
                 ensure(mounts(spec, path) || !mounts(&present.spec, path), || {
                     relations::LOAN_DROPPED.with(&[&borrower.name, source, &spec.name])

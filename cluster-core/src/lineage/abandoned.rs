@@ -34,7 +34,9 @@ pub fn at_first_start(ledger: &Ledger, specs: &[WorkloadSpec], unproven: &[Strin
             None if is_new || searches() => {
                 of_plain_workload(ledger, spec).or_else(|| on_excluded_host(ledger, spec))
             }
-            Some(volume) if is_new && spec.compose().is_some() && volume.expected_bytes == 0 => {
+            Some(volume)
+                if is_new && spec.driver.capabilities().imports_data && volume.expected_bytes == 0 =>
+            {
                 of_renamed_project(ledger, spec, volumes::PROJECT_RENAMED)
             }
             Some(_) if is_new && unproven.contains(&spec.name) => {
@@ -48,7 +50,7 @@ pub fn at_first_start(ledger: &Ledger, specs: &[WorkloadSpec], unproven: &[Strin
 /// The volume of a deleted workload is in use until its service has stopped, so the other checks don't find its data yet.
 fn of_stopping_workload(ledger: &Ledger, spec: &WorkloadSpec) -> Option<Text> {
     let is_new = ledger.workloads.get(&spec.name).is_none_or(|known| known.deleted);
-    let finds_data_by_path = spec.storage.has_volume() && spec.compose().is_none();
+    let finds_data_by_path = spec.storage.has_volume() && !spec.driver.capabilities().imports_data;
     let program = ProgramId::of(spec).filter(|_| is_new && !finds_data_by_path)?;
     let former = Volume::all(ledger).filter_map(|volume| volume.service()).find(|former| {
         former.deleted && former.spec.name != spec.name && ProgramId::of(&former.spec) == Some(program)
@@ -60,7 +62,10 @@ fn of_stopping_workload(ledger: &Ledger, spec: &WorkloadSpec) -> Option<Text> {
 /// also be separate installations, so this is only a warning.
 #[must_use]
 pub fn under_later_name(ledger: &Ledger, spec: &WorkloadSpec) -> Option<Text> {
-    let by_program = Question { path: "", ..Question::of_plain(ledger, spec.compose().and(Some(spec))?) };
+    if !spec.driver.capabilities().imports_data {
+        return None;
+    }
+    let by_program = Question { path: "", ..Question::of_plain(ledger, spec) };
     let current = || by_program.lineages().filter(|lineage| !lineage.is_outdated());
     let latest = current().max_by_key(|lineage| lineage.generation)?;
     (latest.service != spec.name && current().any(|lineage| lineage.service == spec.name))
@@ -121,7 +126,7 @@ pub fn by_placement(ledger: &Ledger, spec: &WorkloadSpec) -> Option<Text> {
 #[must_use]
 pub fn by_nested_path(ledger: &Ledger, spec: &WorkloadSpec) -> Option<Text> {
     let is_new = ledger.workloads.get(&spec.name).is_none_or(|known| known.deleted);
-    let path = &spec.storage.volume().filter(|_| is_new && spec.compose().is_none())?.path;
+    let path = &spec.storage.volume().filter(|_| is_new && !spec.driver.capabilities().imports_data)?.path;
     let is_below =
         |inner: &str, outer: &str| inner.strip_prefix(outer).is_some_and(|rest| rest.starts_with('/'));
     let question = Question::of_plain(ledger, spec);

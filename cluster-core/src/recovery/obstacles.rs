@@ -112,5 +112,5 @@ fn missing_download<'w>(workload: &'w Workload, node: &Node) -> Option<&'w str> 
 /// An image that the host still has to get from another one.
 #[must_use]
 pub fn missing_image<'w>(workload: &'w Workload, node: &Node) -> Option<&'w PinnedImage> {
-    workload.spec.compose()?.local_images().find(|image| !node.has_image(image))
+    workload.spec.local_images().find(|image| !node.has_image(image))
 }

@@ -289,7 +289,7 @@ fn for_present_version(ledger: &Ledger, workload: &Workload, placement: &Placeme
     let keeps_process = may_keep(ledger, workload, placement);
     if keeps_process && running.files == workload.spec.files {
         Need::Keep { generation }
-    } else if keeps_process && (serves || (recreates_containers && running.runs_as_compose())) {
+    } else if keeps_process && (serves || (recreates_containers && running.driver.migrates_at_start())) {
         Need::Reload { generation }
     } else if workload.spec.kind == Kind::Cron {
         // A cron run ends as it began. The next one has the new specification.

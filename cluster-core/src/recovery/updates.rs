@@ -289,7 +289,7 @@ fn progress(choices: &Choices<'_, '_>, workload: &Workload, update: Update, is_l
             continue;
         }
         let mut since = slot.ordered_at.max(update.since);
-        if workload.spec.runs_as_compose() {
+        if workload.spec.driver.migrates_at_start() {
             // Its services may be migrating their data, so only the workload's own checks have a time limit.
             let running = placement.filter(|placement| placement.state == InstanceState::Running);
             let readiness = running.and_then(|placement| placement.checks.get(READY_CHECK));

@@ -59,7 +59,7 @@ struct Known {
     downloads: BTreeSet<String>,
     /// `Workload::local_images`.
     images: BTreeSet<PinnedImage>,
-    is_project: bool,
+    has_services: bool,
 }
 
 pub struct Examiner {
@@ -175,7 +175,7 @@ impl Examiner {
     fn note(&mut self, workload: Option<&Workload>, name: String, node: &Node) {
         // This host may have got a copy.
         let service = service_of_volume(&name)
-            .filter(|service| self.known.get(*service).is_some_and(|known| known.is_project));
+            .filter(|service| self.known.get(*service).is_some_and(|known| known.has_services));
         self.due.extend(service.map(str::to_owned));
         let version = workload.map(|workload| workload.version);
         self.through = self.through.max(version.unwrap_or_default());
@@ -203,7 +203,7 @@ impl Examiner {
                 version: workload.version,
                 downloads,
                 images: workload.local_images().cloned().collect(),
-                is_project: workload.spec.compose().is_some(),
+                has_services: workload.spec.driver.services().is_some(),
             },
         );
         self.due.insert(name);

@@ -98,7 +98,8 @@ fn problems_of_volume(spec: &WorkloadSpec, node: &str) -> Vec<Problem> {
     let problem = |(key, error): (&str, Option<holdfast_volume::Error>)| {
         Some(Problem { workload: spec.name.clone(), text: format!("{key}: {}", error?), certain: true })
     };
-    let may_be_source = spec.compose().is_none() && volume.from.as_deref().is_none_or(|from| from == node);
+    let may_be_source =
+        !spec.driver.capabilities().imports_data && volume.from.as_deref().is_none_or(|from| from == node);
     let missing = (may_be_source && !Path::new(&volume.path).exists()).then(|| Problem {
         workload: spec.name.clone(),
         text: format!("data.path: {} doesn't exist, so this host has no files for the volume", volume.path),
@@ -205,7 +206,7 @@ impl<'s> Search<'s> {
     }
 
     fn check_host_paths(&mut self, certain: bool) {
-        let paths = self.spec.compose().into_iter().flat_map(|project| &project.host_paths);
+        let paths = self.spec.driver.shares().host_paths.iter();
         for path in paths.filter(|path| !Path::new(path).exists()) {
             if !self.is_installed(Path::new(path)) {
                 self.add("compose", &compose::HOST_PATH_MISSING.with(&[path]), certain);

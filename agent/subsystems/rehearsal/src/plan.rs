@@ -4,7 +4,7 @@ use crate::error::{Context as _, NotTried};
 use cluster_core::{
     host::Provision,
     ids::{Generation, NodeId},
-    ledger::{BindMount, Driver, Ledger, RehearsalReport, RehearsalRun, Workload, WorkloadSpec},
+    ledger::{BindMount, Ledger, RehearsalReport, RehearsalRun, Workload, WorkloadSpec},
     rehearsal,
     text::{Text, WithIds, catalogue::rehearsals},
     time::WallTime,
@@ -108,13 +108,8 @@ impl Plan {
 }
 
 pub fn host_paths(spec: &WorkloadSpec) -> Vec<&str> {
-    match &spec.driver {
-        Driver::Exec | Driver::Systemd(_) => Vec::new(),
-        Driver::Docker(container) => {
-            container.volumes.iter().filter_map(|volume| Some(BindMount::parse(volume)?.host)).collect()
-        }
-        Driver::Compose(project) => project.host_paths.iter().map(String::as_str).collect(),
-    }
+    let mounts = spec.driver.bind_mounts().iter().filter_map(|volume| Some(BindMount::parse(volume)?.host));
+    mounts.chain(spec.driver.shares().host_paths.iter().map(String::as_str)).collect()
 }
 
 impl Member {

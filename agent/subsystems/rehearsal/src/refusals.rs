@@ -6,7 +6,7 @@ use cluster_core::{
     text::{Text, catalogue::rehearsals},
 };
 use holdfast_compose::{
-    project::{Installation, Project},
+    project::{Project, definition_of},
     translate::is_engine_socket,
 };
 use holdfast_secrets::Values;
@@ -26,9 +26,7 @@ pub fn find(spec: &WorkloadSpec, secrets: &Values) -> Option<Text> {
 
 /// `None` for another driver, and if this host lacks the project's secret. Then it can't start either.
 pub fn project_of(spec: &WorkloadSpec, secrets: &Values) -> Option<Project> {
-    spec.compose()?;
-    let file = spec.files.get(&Installation::of(&spec.name).project().display().to_string())?;
-    let encoded = match &file.source {
+    let encoded = match definition_of(spec)? {
         FileSource::Secret(name) => &secrets.get(name).ok()?[..],
         other => other.content()?,
     };

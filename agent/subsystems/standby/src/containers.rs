@@ -144,10 +144,11 @@ impl Engine {
 
     /// For the running host. A site that a proxy leaves behind is down, although all workloads run.
     pub async fn neighbours_of_project(&mut self, spec: &WorkloadSpec) -> Result<Option<Text>, NoAnswer> {
-        let Some(project) = spec.compose().filter(|project| !project.networks.is_empty()) else {
+        let networks = spec.driver.shares().networks;
+        if networks.is_empty() {
             return Ok(None);
-        };
-        let names = answer(self.inventory().await?.unmanaged_in(&project.networks)).await;
+        }
+        let names = answer(self.inventory().await?.unmanaged_in(networks)).await;
         let names = self.note(names)?;
         Ok((!names.is_empty()).then(|| relations::NEIGHBOURS_STAY.with(&[&named(&Vec::from_iter(&names))])))
     }

@@ -89,7 +89,7 @@ impl Service {
                     definition.configuration.push(mount.host.into());
                 }
             }
-            let of_project = spec.compose().into_iter().flat_map(|project| &project.host_paths);
+            let of_project = spec.driver.shares().host_paths.iter();
             definition
                 .configuration
                 .extend(of_project.filter(|path| is_configuration(path)).map(PathBuf::from));

@@ -35,7 +35,7 @@ impl HostPort {
 impl WorkloadSpec {
     /// What an instance takes of its host if it has the port with this number.
     pub fn host_ports(&self, number: u16) -> impl Iterator<Item = HostPort> {
-        let bound = self.compose().into_iter().flat_map(|project| &project.bound_ports);
+        let bound = self.driver.shares().bound_ports.iter();
         let mut ips =
             bound.filter(move |bound| bound.port() == number).map(|bound| Some(bound.ip())).peekable();
         let all_addresses = ips.peek().is_none().then_some(None);

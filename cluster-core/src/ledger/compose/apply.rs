@@ -1,6 +1,6 @@
 //! Records what the services of a project do, and the ports that an update in place has changed.
 
-use super::state::{ComposeSpec, PinnedImage, ServiceProblem, ServiceStatus};
+use super::state::{PinnedImage, ServiceProblem, ServiceStatus};
 use crate::{
     ledger::{
         EventType, InstanceState, Ledger, Node, Placement, READY_CHECK, Workload, WorkloadSpec, apply::Entry,
@@ -54,7 +54,7 @@ impl Ledger {
     /// Whether another instance on the node has a port that a project would get by an update in place.
     #[must_use]
     pub fn has_port_conflict(&self, workload: &Workload, placement: &Placement) -> bool {
-        if workload.spec.compose().is_none() {
+        if !workload.spec.driver.capabilities().updates_in_place {
             return false;
         }
         let others = self.placements_on(placement.node).filter(|(name, ..)| *name != workload.spec.name);
@@ -77,7 +77,7 @@ fn clipped(service: &ServiceStatus) -> ServiceStatus {
 impl WorkloadSpec {
     /// Whether a running instance can't get the ports of `new`. A project can, unless a port has to be assigned.
     pub(in crate::ledger) fn needs_restart_for_ports(&self, new: &Self) -> bool {
-        if new.compose().is_none() {
+        if !new.driver.capabilities().updates_in_place {
             return self.ports != new.ports;
         }
         new.ports.iter().any(|(name, port)| *port == 0 && self.ports.get(name) != Some(&0))
@@ -99,7 +99,7 @@ impl Workload {
     /// `ComposeSpec::local_images` of all versions, because a rollback needs the earlier ones.
     pub fn local_images(&self) -> impl Iterator<Item = &PinnedImage> {
         let specs = self.versions.iter().filter_map(|version| version.spec.as_deref()).chain([&self.spec]);
-        specs.filter_map(WorkloadSpec::compose).flat_map(ComposeSpec::local_images)
+        specs.flat_map(WorkloadSpec::local_images)
     }
 
     /// The containers of a running project that have a problem.
@@ -114,7 +114,10 @@ impl Workload {
     /// Gives the instance of a project the ports of the version that it has taken on without a restart.
     pub(in crate::ledger) fn update_ports_in_place(&mut self, index: u32, version: u64) {
         let spec = self.spec_at(version);
-        let Some(wanted) = spec.compose().map(|_| spec.ports.clone()) else { return };
+        if !spec.driver.capabilities().updates_in_place {
+            return;
+        }
+        let wanted = spec.ports.clone();
         let Some(placement) = self.slots.get_mut(&index).and_then(|slot| slot.placement.as_mut()) else {
             return;
         };

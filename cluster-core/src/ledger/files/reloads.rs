@@ -21,14 +21,14 @@ impl WorkloadSpec {
     /// Whether changed files reach a running instance without its restart.
     #[must_use]
     pub fn reloads_files(&self) -> bool {
-        self.reload.is_some() || self.compose().is_some()
+        self.reload.is_some() || self.driver.capabilities().updates_in_place
     }
 
     /// How an operator's order reloads it. A unit or a project needs no settings for that.
     #[must_use]
     pub fn reload_method(&self) -> Option<ReloadSpec> {
-        let has_own_reload = self.driver.capabilities().has_own_reload && self.is_service();
-        let has_default = has_own_reload || self.compose().is_some();
+        let driver = self.driver.capabilities();
+        let has_default = (driver.has_own_reload && self.is_service()) || driver.updates_in_place;
         self.reload.as_deref().cloned().or_else(|| has_default.then(ReloadSpec::default))
     }
 }

@@ -70,7 +70,7 @@ impl Ledger {
             self.note_left_database(name);
             self.end_volume(name, VolumeEnd::Deleted);
             if let Some(removed) = self.workloads.remove(name)
-                && removed.spec.compose().is_some()
+                && removed.spec.driver.capabilities().defined_in_secret
                 && self.has(Feature::SafeDefaults)
             {
                 self.delete_secrets_of_project(&removed);

@@ -158,7 +158,7 @@ impl Ledger {
     /// The reload of a project recreates the affected containers, so their probation begins again.
     pub(super) fn note_recreated_containers(&mut self, entry: &Entry<'_>, reported: ReportedInstance<'_>) {
         let Some(workload) = self.workloads.get(reported.workload) else { return };
-        if workload.spec.compose().is_none() || !self.has(Feature::LastGoodSecrets) {
+        if !workload.spec.driver.capabilities().updates_in_place || !self.has(Feature::LastGoodSecrets) {
             return;
         }
         if let Some(rotation) = self.rotation_mut(reported.workload) {

@@ -89,7 +89,8 @@ impl Ledger {
         let Some(secret) = secret else { return Started::Nothing };
         if placement.secrets.in_variables >= secret.version {
             Started::AllUsers
-        } else if spec.compose().is_none() || placement.secrets.in_files < secret.version {
+        } else if !spec.driver.capabilities().updates_in_place || placement.secrets.in_files < secret.version
+        {
             Started::Nothing
         } else if workload.is_only_passed_on(&placement.services, name) {
             Started::SomeContainers
@@ -162,7 +163,7 @@ impl Ledger {
                 rotation.ordered.insert(name);
             }
             // A project has one instance, which has just failed with the value.
-            if workload.spec.compose().is_some() {
+            if workload.spec.driver.capabilities().updates_in_place {
                 continue;
             }
             // Instances that were only reloaded may have ignored the value, and must not accept it again.

@@ -98,7 +98,9 @@ impl Ledger {
             let may_roll_back = workload.update.is_some() && workload.good_version != 0;
             let good = may_roll_back.then(|| workload.spec_at(workload.good_version));
             let earlier = workload.versions.iter().filter_map(|version| version.spec.as_deref());
-            let specs = running.chain(good).chain(earlier.filter(|spec| spec.compose().is_some()));
+            let specs = running
+                .chain(good)
+                .chain(earlier.filter(|spec| spec.driver.capabilities().defined_in_secret));
             let names: BTreeSet<&str> =
                 specs.chain([&workload.spec]).flat_map(WorkloadSpec::secret_names).collect();
             for name in names {
@@ -111,7 +113,8 @@ impl Ledger {
     /// Deletes the secrets in which the versions of a removed Compose project were stored.
     pub(in crate::ledger) fn delete_secrets_of_project(&mut self, removed: &Workload) {
         let versions = removed.versions.iter().filter_map(|version| version.spec.as_deref());
-        let projects = versions.chain([&removed.spec]).filter(|spec| spec.compose().is_some());
+        let projects =
+            versions.chain([&removed.spec]).filter(|spec| spec.driver.capabilities().defined_in_secret);
         let users = self.users_of_secrets();
         let unused: Vec<&str> = projects
             .flat_map(WorkloadSpec::secret_names)

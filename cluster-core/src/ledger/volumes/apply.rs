@@ -79,13 +79,13 @@ impl Ledger {
         }
         let spec = &self.workloads[name].spec;
         let is_given_back = !spec.storage.has_volume();
-        let is_project = spec.compose().is_some();
+        let imports_data = spec.driver.capabilities().imports_data;
         let backed_up_path = spec.storage.snapshots().map(|data| data.path.clone());
         if let Some(roles) = self.roles_mut(&volume_name(name)) {
             // With snapshots, this start may still have to restore one.
             roles.is_unproven &= backed_up_path.is_some();
             roles.volume.importing_host = None;
-            roles.volume.starts_at_source &= is_project;
+            roles.volume.starts_at_source &= imports_data;
         }
         let node_name = self.node_name(node);
         let Some(slot) = self.slot_mut(name, 0) else { return };

@@ -79,8 +79,9 @@ impl Ledger {
                 (Some(system), volumes::CONTINUES_WITH_IMAGE.with(&[&service, &self.node_name(node)]))
             }
         };
-        let is_project = volume.service().is_some_and(|service| service.spec.compose().is_some());
-        let from = volume.spec.from.as_ref().filter(|_| is_project && !volume.is_adopted());
+        let imports_data =
+            volume.service().is_some_and(|service| service.spec.driver.capabilities().imports_data);
+        let from = volume.spec.from.as_ref().filter(|_| imports_data && !volume.is_adopted());
         let imports_files = from.is_some();
         let importing_host = from
             .and_then(|from| Some(self.node_by_name(from)?.0))

@@ -70,7 +70,7 @@ impl WorkloadSpec {
                 .map(|hook| hook.as_ref().map(|hook| hook.command.as_slice())),
             unit: self.driver.unit(),
             image: self.driver.container().map(|container| container.image.as_str()),
-            images_of_project: self.compose().map(|project| &project.images),
+            images_of_project: self.driver.services(),
             programs: self.files.iter().filter(is_program).map(|(_, file)| &file.source).collect(),
         }
     }

@@ -85,11 +85,9 @@ fn locate(ledger: &Ledger, start: &v1::ExecStart) -> Result<Place, Status> {
     let placement = ledger.slot(name, start.index).and_then(|slot| slot.placement.as_ref());
     let placement = placement.ok_or_else(|| not_running(name, name))?;
     let spec = workload.spec_of(placement);
-    let service = match spec.compose() {
+    let service = match spec.driver.services() {
         None if start.service.is_empty() => None,
-        Some(project) if start.service.is_empty() && project.images.len() == 1 => {
-            project.images.keys().next().cloned()
-        }
+        Some(services) if start.service.is_empty() && services.len() == 1 => services.keys().next().cloned(),
         _ => check_service(spec, &start.service).map(|()| Some(start.service.clone()))?,
     };
     Ok(Place { node: placement.node, instance: placement.instance, service })
@@ -97,10 +95,10 @@ fn locate(ledger: &Ledger, start: &v1::ExecStart) -> Result<Place, Status> {
 
 /// Fails unless the workload is a project with this service.
 pub fn check_service(spec: &WorkloadSpec, service: &str) -> Result<(), Status> {
-    let text = match spec.compose() {
-        Some(project) if project.images.contains_key(service) => return Ok(()),
-        Some(project) => {
-            compose::UNKNOWN_SERVICE.with(&[&spec.name, &Text::names(&Vec::from_iter(project.images.keys()))])
+    let text = match spec.driver.services() {
+        Some(services) if services.contains_key(service) => return Ok(()),
+        Some(services) => {
+            compose::UNKNOWN_SERVICE.with(&[&spec.name, &Text::names(&Vec::from_iter(services.keys()))])
         }
         None => compose::NO_SERVICES.with(&[&spec.name]),
     };

@@ -120,7 +120,7 @@ pub fn check_apply(
         let begins_empty = spec.storage.volume().is_some_and(|volume| volume.from.is_none());
         let is_known = ledger.workloads.contains_key(&spec.name)
             || ledger.ended_volumes.iter().any(|ended| ended.service == spec.name);
-        spec.compose().is_some() && (is_known || !begins_empty)
+        spec.driver.capabilities().imports_data && (is_known || !begins_empty)
     };
     match abandoned::at_first_start(ledger, specs, unproven) {
         Some(why) if !replaces_data => Err(refusal("DATA_IN_IMAGES", why)),

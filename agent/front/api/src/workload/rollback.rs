@@ -12,7 +12,7 @@ use cluster_core::{
 };
 use holdfast_compose::{
     differences,
-    project::{Installation, Project},
+    project::{Project, definition_of},
 };
 use std::slice;
 use tonic::{Code, Status};
@@ -44,9 +44,7 @@ fn earlier<'l>(ledger: &'l Ledger, name: &str, version: Option<u64>) -> Option<&
 
 /// The name of the secret that has this version of a Compose project.
 fn secret_of(spec: &WorkloadSpec) -> Option<String> {
-    spec.compose()?;
-    let file = spec.files.get(Installation::of(&spec.name).project().to_str()?)?;
-    if let FileSource::Secret(name) = &file.source { Some(name.clone()) } else { None }
+    if let FileSource::Secret(name) = definition_of(spec)? { Some(name.clone()) } else { None }
 }
 
 async fn check_projects(api: &Api, present: &str, earlier: &str) -> Result<(), Status> {

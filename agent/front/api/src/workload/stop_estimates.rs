@@ -44,7 +44,7 @@ pub async fn of_workload(api: &Api, call: &Call, spec: &WorkloadSpec) -> Vec<v1:
 
 fn possible_sources(ledger: &Ledger, spec: &WorkloadSpec) -> Vec<NodeId> {
     let spec = plan_hosts::without_past_adoption(ledger, spec);
-    let is_new = spec.compose().is_none() && Volume::of_service(ledger, &spec.name).is_none();
+    let is_new = !spec.driver.capabilities().imports_data && Volume::of_service(ledger, &spec.name).is_none();
     let Some(volume) = spec.storage.volume().filter(|_| is_new) else { return Vec::new() };
     match &volume.from {
         Some(name) => ledger.node_by_name(name).map(|(id, _)| id).into_iter().collect(),

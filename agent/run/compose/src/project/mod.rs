@@ -8,7 +8,7 @@ pub use paths::{
 
 use crate::{Error, image_reference, packing};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use cluster_core::ledger::{PinnedImage, WorkloadSpec};
+use cluster_core::ledger::{FileSource, PinnedImage, WorkloadSpec};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::{
@@ -370,6 +370,13 @@ impl Service {
     pub fn list(&self, key: &str) -> impl Iterator<Item = &Value> {
         self.definition.get(key).and_then(Value::as_array).into_iter().flatten()
     }
+}
+
+/// Where a workload has its encoded [`Project`]. `None` for another driver.
+#[must_use]
+pub fn definition_of(spec: &WorkloadSpec) -> Option<&FileSource> {
+    spec.compose()?;
+    Some(&spec.files.get(Installation::of(&spec.name).project().to_str()?)?.source)
 }
 
 impl Project {

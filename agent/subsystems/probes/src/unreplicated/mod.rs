@@ -138,7 +138,7 @@ fn services(local: &LocalNode, ledger: &Ledger) -> BTreeMap<String, Service> {
 
 /// The absolute paths that a Compose project mounts from its host, because `data.ignore` has them.
 fn ignored_sources(spec: &WorkloadSpec) -> Vec<String> {
-    let sources = spec.compose().into_iter().flat_map(|project| &project.volumes);
+    let sources = spec.driver.shares().volumes.iter();
     sources.filter(|source| search::is_ignored(&spec.ignored_paths, Path::new(source))).cloned().collect()
 }
 

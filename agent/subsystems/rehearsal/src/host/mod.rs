@@ -120,9 +120,8 @@ fn collect_supplies(plan: &Plan, root: &Root) -> Result<Supplies, Outcome> {
             Driver::Docker(container) => Needs::of_container(container),
             Driver::Compose(project) => {
                 let services = refusals::project_of(spec, &plan.secrets).unwrap_or_default().services;
-                let is_defined = |name: &&String| {
-                    plan.specs().filter_map(|one| one.compose()).any(|one| one.networks.contains(name))
-                };
+                let is_defined =
+                    |name: &&String| plan.specs().any(|one| one.driver.shares().networks.contains(name));
                 Needs {
                     images: services.into_values().map(|service| service.image).collect(),
                     networks: project

@@ -224,7 +224,7 @@ impl Reloading {
     /// A new service may be migrating its data, which failing checks must not interrupt.
     fn is_project_starting(&self) -> bool {
         let status = || ClientFiles::of(self.target.state.spec.instance).status();
-        self.new.spec.runs_as_compose()
+        self.new.spec.driver.migrates_at_start()
             && status().is_some_and(|status| status.readiness == Readiness::Starting)
     }
 

@@ -94,19 +94,15 @@ pub async fn complete(
 
 /// Refuses a project that could never run on the host of a workload with which it must run.
 pub fn check_ports(spec: &WorkloadSpec, workloads: &[v1::WorkloadSpec]) -> Result<(), CliError> {
-    let Some(project) = spec.compose() else { return Ok(()) };
+    let own = spec.driver.shares();
     let others: Vec<WorkloadSpec> = workloads
         .iter()
         .filter(|other| other.name != spec.name)
         .filter_map(|other| from_wire(other).ok())
         .collect();
-    let shares_network = |other: &WorkloadSpec| {
-        other
-            .compose()
-            .is_some_and(|theirs| theirs.networks.iter().any(|name| project.networks.contains(name)))
-    };
-    for other in others.iter().filter(|other| shares_network(other) || project.lenders.contains(&other.name))
-    {
+    let shares_network =
+        |other: &WorkloadSpec| other.driver.shares().networks.iter().any(|name| own.networks.contains(name));
+    for other in others.iter().filter(|other| shares_network(other) || own.lenders.contains(&other.name)) {
         if let Some(port) = spec.fixed_ports().find(|port| other.needs_port(*port)) {
             return Err(super::invalid(format!(
                 "{} and {} share a network or a directory, so they must run on one host, but both publish port {}; use \
