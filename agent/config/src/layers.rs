@@ -88,7 +88,7 @@ const MISSPELT_DISTANCE: usize = 2;
 
 /// Where a value was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub enum SettingSource {
     File {
         file: PathBuf,
         line: usize,
@@ -100,7 +100,7 @@ pub enum Origin {
     Default(&'static str),
 }
 
-impl fmt::Display for Origin {
+impl fmt::Display for SettingSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File { file, line, key } => write!(f, "{}:{line}: {key}", file.display()),
@@ -117,23 +117,23 @@ pub enum ConfigError {
     #[error(transparent)]
     File(#[from] FileError),
     #[error("{origin}: {what}")]
-    Value { origin: Origin, what: String },
+    Value { origin: SettingSource, what: String },
     /// The setting may be right, but this host isn't ready for it.
     #[error("{origin}: {what}")]
-    Host { origin: Origin, what: String },
+    Host { origin: SettingSource, what: String },
     #[error(
         "{origin}: {address} can be reached from other hosts, and there is no [tls]: run `holdfast ca init` on the first \
          host of a new cluster, join an existing one with `holdfast join`, or set tls.ca, tls.cert and tls.key; \
          insecure = true does without"
     )]
-    NoCertificate { origin: Origin, address: std::net::SocketAddr },
+    NoCertificate { origin: SettingSource, address: std::net::SocketAddr },
 }
 
 impl ConfigError {
     /// Whether the mistake is in a flag, and so a usage error.
     #[must_use]
     pub fn is_usage(&self) -> bool {
-        matches!(self, Self::Value { origin: Origin::Flag(_), .. })
+        matches!(self, Self::Value { origin: SettingSource::Flag(_), .. })
     }
 
     /// Whether the same settings may work later, for example once the network is up or a disk is mounted.
@@ -168,7 +168,7 @@ pub enum Value {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
     pub value: Value,
-    pub origin: Origin,
+    pub origin: SettingSource,
 }
 
 /// Settings by key. A later layer overrides earlier ones.
@@ -206,8 +206,11 @@ pub fn from_document(path: &Path, document: &Document<'_>) -> Result<Settings, C
             Shape::Pairs => section.pairs(key)?.map(Value::Pairs),
         };
         if let Some(value) = value {
-            let origin =
-                Origin::File { file: path.into(), line: section.line(key), key: (*path_of_key).to_owned() };
+            let origin = SettingSource::File {
+                file: path.into(),
+                line: section.line(key),
+                key: (*path_of_key).to_owned(),
+            };
             settings.insert(path_of_key, Setting { value, origin });
         }
     }
@@ -261,7 +264,7 @@ pub fn from_variables(
         if !name.starts_with("HOLDFAST_") || OTHER_VARIABLES.contains(&name.as_str()) {
             continue;
         }
-        let origin = Origin::Variable(name.clone());
+        let origin = SettingSource::Variable(name.clone());
         if let Some((_, key, shape)) = named.iter().find(|(n, _, _)| *n == name) {
             let value = parse_value(*shape, &text)
                 .map_err(|what| ConfigError::Value { origin: origin.clone(), what })?;
@@ -283,7 +286,7 @@ pub fn from_flags(flags: &[FlagValue]) -> Result<Settings, ConfigError> {
     let mut settings = Settings::new();
     for FlagValue { key, flag, text } in flags {
         let shape = KEYS.iter().find(|(k, _)| k == key).expect("every flag sets a known key").1;
-        let origin = Origin::Flag(flag);
+        let origin = SettingSource::Flag(flag);
         let value =
             parse_value(shape, text).map_err(|what| ConfigError::Value { origin: origin.clone(), what })?;
         settings.insert(key, Setting { value, origin });

@@ -27,7 +27,7 @@ pub use agent::{
     save_earlier, use_secrets_of, with_port,
 };
 pub use document::{FileError, read, read_from};
-pub use layers::{ConfigError, FlagValue, Origin};
+pub use layers::{ConfigError, FlagValue, SettingSource};
 pub use wording::shorten;
 pub use workload::scheduling::check_schedule;
 

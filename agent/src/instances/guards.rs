@@ -12,7 +12,7 @@ use holdfast_backup::Settings;
 use holdfast_common::files;
 use holdfast_guard::{
     client_files::ClientFiles,
-    spec::{GuardSpec, Origin, StopMethod},
+    spec::{GuardSpec, OutputSource, StopMethod},
     sys::OWN_PROGRAM,
 };
 use holdfast_node::{Identity, directory};
@@ -76,7 +76,7 @@ impl Guards {
             // A rollback can bring back a version that was written for the lease of another profile.
             isolation_grace_ms: spec.recovery.isolation_grace_ms.min(longest_grace_ms(launch.lease_ms)),
             lease_ms: launch.lease_ms,
-            origin: Origin { created_at: wanted.created_at, in_journal: false },
+            origin: OutputSource { created_at: wanted.created_at, in_journal: false },
             completes: placement.completes,
             freeze_for_ms: launch.freeze_for_ms,
             ends_with: self.dev.then(std::process::id),

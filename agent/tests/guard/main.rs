@@ -29,7 +29,7 @@ use cluster_core::{
 use holdfast_guard::{
     logs::{From, slot_dir},
     page::{self, DeadlinePage},
-    spec::{Confinement, GuardEvent, GuardSpec, LogLimits, Namespace, Origin},
+    spec::{Confinement, GuardEvent, GuardSpec, LogLimits, Namespace, OutputSource},
     state::{self, Phase, State},
     sys,
 };
@@ -326,7 +326,7 @@ async fn a_workload_doesnt_show_the_output_of_a_deleted_one_with_its_name() {
     let mut rig = Rig::new();
     let _renewer = rig.renew();
     for (created_at, word) in [(10, "deleted"), (20, "first"), (20, "second")] {
-        let origin = Origin { created_at: WallTime(created_at), ..Origin::default() };
+        let origin = OutputSource { created_at: WallTime(created_at), ..OutputSource::default() };
         let spec = GuardSpec { index: 0, origin, ..rig.spec(&["/bin/echo", word]) };
         rig.supervisor.start(spec).unwrap();
         while !matches!(rig.event().await, GuardEvent::Ended { confirmed: true, .. }) {}

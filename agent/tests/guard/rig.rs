@@ -8,7 +8,7 @@ use cluster_core::{
 use holdfast_guard::{
     cgroup::Cgroup,
     page::{self, DeadlinePage},
-    spec::{Confinement, GuardEvent, GuardSpec, LogLimits, Origin, StopMethod},
+    spec::{Confinement, GuardEvent, GuardSpec, LogLimits, OutputSource, StopMethod},
     state::State,
 };
 pub use holdfast_wait::until_async as until;
@@ -239,7 +239,7 @@ impl Rig {
             isolation_grace_ms: 0,
             lease_ms: LEASE.as_millis().try_into().unwrap(),
             logs: LogLimits::default(),
-            origin: Origin::default(),
+            origin: OutputSource::default(),
             secrets: BTreeMap::new(),
             resources: Default::default(),
             steps: Default::default(),

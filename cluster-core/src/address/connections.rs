@@ -31,7 +31,7 @@ pub type Connections = BTreeSet<Connection>;
 
 /// One run of an agent. A host that has rebooted has lost its connections, even if it gets the address back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Origin {
+pub struct AgentRun {
     pub node: NodeId,
     pub run: u64,
 }
@@ -47,7 +47,7 @@ pub enum Event {
     Pending,
     /// The present connections of this host, while it has the address.
     Listed(Connections),
-    Received(Origin, Connections),
+    Received(AgentRun, Connections),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +56,7 @@ pub enum Effect {
     Share(Connections),
     Forward {
         to: NodeId,
-        origin: Origin,
+        origin: AgentRun,
         connections: Connections,
     },
     Tickle(Connections),
@@ -89,7 +89,7 @@ pub struct Tracker {
     own: Option<Connections>,
     /// `None` until the first list since the address came.
     shared_at: Option<Instant>,
-    others: BTreeMap<Origin, List>,
+    others: BTreeMap<AgentRun, List>,
     tickles: Tickles,
 }
 
@@ -140,7 +140,7 @@ impl Tracker {
         }
     }
 
-    fn keep(&mut self, now: Instant, origin: Origin, mut connections: Connections) {
+    fn keep(&mut self, now: Instant, origin: AgentRun, mut connections: Connections) {
         if self.here_since.is_some() {
             // A voter's copy may be older than the former owner's last list, and must not replace it.
             connections.extend(
@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     const ME: NodeId = NodeId(1);
-    const OLD: Origin = Origin { node: NodeId(2), run: 7 };
+    const OLD: AgentRun = AgentRun { node: NodeId(2), run: 7 };
     const NEW: NodeId = NodeId(3);
 
     fn from_ports(ports: &[u16]) -> Connections {
@@ -254,7 +254,7 @@ mod tests {
         assert_eq!(step(&mut tracker, 3, away(Some(NEW))), []);
 
         let mut tracker = voter();
-        step(&mut tracker, 1, Event::Received(Origin { run: 1, ..OLD }, from_ports(&[])));
+        step(&mut tracker, 1, Event::Received(AgentRun { run: 1, ..OLD }, from_ports(&[])));
         assert_eq!(step(&mut tracker, 2, away(Some(OLD.node))), forward(OLD.node));
     }
 

@@ -45,6 +45,18 @@ pub struct End {
     pub needs_own_wal: bool,
 }
 
+/// Chooses the server with the most WAL that the archive may lack. An earlier field outweighs all later ones.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct FitnessForRestore {
+    /// It doesn't while something keeps it from its directory.
+    reports_software: bool,
+    generation: Option<Generation>,
+    has_every_commit: bool,
+    position: Option<u64>,
+    /// Its host isn't in reserve.
+    may_serve: bool,
+}
+
 impl Database<'_> {
     #[must_use]
     pub fn is_being_restored(&self) -> bool {
@@ -63,20 +75,15 @@ impl Database<'_> {
         self.backup_server().or(best.map(|server| server.node))
     }
 
-    /// A server reports no software while something keeps it from its directory. Of the others, the best one has the most
-    /// WAL that the archive may lack.
-    fn fitness_for_restore(&self, server: &Server<'_>) -> impl Ord + use<> {
-        let generation = server.report().and_then(|report| report.data).map(|data| data.generation);
-        let has_every_commit = self.nodes_with_last_commits().contains(&server.node);
-        let position =
-            self.held().iter().find(|held| held.server.node == server.node).map(|held| held.position);
-        (
-            self.knows_level_4(server.node),
-            generation,
-            has_every_commit,
-            position,
-            !self.is_reserve(server.node),
-        )
+    fn fitness_for_restore(&self, server: &Server<'_>) -> FitnessForRestore {
+        let held = self.held().into_iter().find(|held| held.server.node == server.node);
+        FitnessForRestore {
+            reports_software: self.knows_level_4(server.node),
+            generation: server.report().and_then(|report| report.data).map(|data| data.generation),
+            has_every_commit: self.nodes_with_last_commits().contains(&server.node),
+            position: held.map(|held| held.position),
+            may_serve: !self.is_reserve(server.node),
+        }
     }
 
     pub(super) fn restore_order(&self, me: NodeId) -> Option<RestoreOrder> {
@@ -129,7 +136,7 @@ impl Database<'_> {
         let held = self.held();
         let has_looked = |node| self.knows_level_4(node) || held.iter().any(|held| held.server.node == node);
         self.nodes().any(|node| match self.server(node).and_then(|server| server.report()?.data) {
-            Some(data) => data.generation != Generation(0),
+            Some(data) => !data.is_foreign(),
             None => is_expected && !has_looked(node),
         })
     }

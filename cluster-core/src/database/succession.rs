@@ -3,7 +3,7 @@
 use super::{Database, Server};
 use crate::{
     ids::{CopyId, Generation, NodeId},
-    ledger::{DataMark, DataSource, Lose, Loss, Primary, Revocation, ServerState},
+    ledger::{DataMark, DataSource, ImageRank, Lose, Loss, Primary, Revocation, ServerState},
 };
 use core::cmp::Reverse;
 
@@ -17,6 +17,8 @@ pub struct Held<'l> {
     pub data: Option<DataMark>,
     pub copy: Option<CopyId>,
     pub position: u64,
+    /// That of a volume's image. `None` for PostgreSQL.
+    pub rank: Option<ImageRank>,
     /// The position is only a lower bound.
     pub may_have_more: bool,
     /// A volume's copy without `data` can be rolled back to this generation, if an operator accepts the loss.
@@ -61,6 +63,7 @@ impl<'l> Database<'l> {
                 data: report.data,
                 copy: report.copy,
                 position,
+                rank: self.volume().and_then(|_| ImageRank::from_position(position)),
                 may_have_more: report.may_have_more,
                 undoes_to: report.volume.as_ref().and_then(|volume| volume.undoes_to),
             })
@@ -141,7 +144,7 @@ impl<'l> Database<'l> {
     #[must_use]
     pub fn has_data(&self, held: &Held<'_>) -> bool {
         let is_ours = |data: DataMark| self.roles.system.is_none_or(|system| system == data.system);
-        held.data.is_some_and(is_ours) && held.generation() != Generation(0)
+        held.data.is_some_and(|data| is_ours(data) && !data.is_foreign())
     }
 
     /// The same, if necessary after a rollback. A server reports that only for an image of its volume.
@@ -190,9 +193,8 @@ impl<'l> Database<'l> {
         // Its server is stopped already, so it doesn't wait for the others.
         let from =
             self.spec.from.as_ref().and_then(|from| self.ledger.node_by_name(from)).map(|(node, _)| node);
-        let given =
-            held.iter().find(|one| Some(one.server.node) == from && one.generation() == Generation(0));
-        if let Some(given) = given.and_then(|one| one.data) {
+        let given = held.iter().find(|one| Some(one.server.node) == from).and_then(|one| one.data);
+        if let Some(given) = given.filter(|data| data.is_foreign()) {
             let mut known = held.iter().filter_map(system).chain(self.roles.system);
             return from.filter(|_| known.all(|system| system == given.system));
         }

@@ -2,8 +2,8 @@
 
 use super::Database;
 use crate::{
-    ids::{Generation, NodeId},
-    ledger::{Confirming, Lose, ServerState},
+    ids::NodeId,
+    ledger::{Confirming, DataMark, Lose, ServerState},
     text::{
         Text,
         catalogue::{alerts, databases},
@@ -220,7 +220,7 @@ impl Database<'_> {
             let names: Vec<String> = complete.into_iter().map(named).collect();
             return text.with(&[&name, &Text::names(&names)]);
         }
-        let foreign = held.iter().find(|held| held.data.is_some_and(|data| data.generation == Generation(0)));
+        let foreign = held.iter().find(|held| held.data.is_some_and(DataMark::is_foreign));
         let is_reported = !held.is_empty() && held.len() == self.servers().count();
         match (&self.spec.from, foreign) {
             _ if !is_reported => alerts::SERVERS_START.with(&[&name]),

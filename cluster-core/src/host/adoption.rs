@@ -3,7 +3,7 @@
 use super::{
     Effect, Found, Host, Turn,
     desired::instances_here,
-    instance::{Instance, Origin, State},
+    instance::{Instance, Provenance, State},
 };
 use crate::{
     ids::InstanceId,
@@ -19,7 +19,7 @@ impl Host {
                 if may_run_elsewhere {
                     self.ends.leave_to_lease(&key, placement);
                 }
-                let mut instance = Instance::new(Some(key.clone()), Origin::Adopted, State::Launched);
+                let mut instance = Instance::new(Some(key.clone()), Provenance::Adopted, State::Launched);
                 instance.pauses_without = pauses_without;
                 // It keeps its addresses until a check fails.
                 instance.health.note_healthy();
@@ -28,11 +28,11 @@ impl Host {
             }
             Found::Surplus => {
                 self.instances
-                    .insert(id, Instance::new(None, Origin::Surplus, State::Stopping { process: None }));
+                    .insert(id, Instance::new(None, Provenance::Surplus, State::Stopping { process: None }));
                 turn.emit(Effect::Kill(id));
             }
             Found::Unreadable { note, may_run_elsewhere } => {
-                let origin = Origin::Unreadable { note, may_run_elsewhere };
+                let origin = Provenance::Unreadable { note, may_run_elsewhere };
                 self.instances.insert(id, Instance::new(None, origin, State::Launched));
             }
         }
@@ -56,7 +56,7 @@ impl Host {
                 restart: Policy::default(),
                 completes: ledger.workloads.get(&key.0).is_some_and(|workload| workload.spec.completes()),
             };
-            if matches!(self.instances[&id].origin, Origin::Unreadable { may_run_elsewhere: true, .. }) {
+            if matches!(self.instances[&id].origin, Provenance::Unreadable { may_run_elsewhere: true, .. }) {
                 self.ends.leave_to_lease(&key, placement);
             }
             self.step_slot(turn, &key, SlotEvent::Adopted { instance: id, placement });

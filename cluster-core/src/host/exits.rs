@@ -5,7 +5,7 @@
 
 use super::{
     Exited, Host, Key, Notice, Turn,
-    instance::{Instance, Origin, State},
+    instance::{Instance, Provenance, State},
 };
 use crate::{
     diagnosis::advise,
@@ -155,7 +155,7 @@ impl Host {
 }
 
 fn has_worked(instance: &Instance, spec: &WorkloadSpec, until: WallTime, last_words: &LastWords) -> bool {
-    if instance.origin == Origin::Adopted {
+    if instance.origin == Provenance::Adopted {
         return true;
     }
     let Some(process) = instance.running() else { return false };

@@ -51,7 +51,7 @@ pub(super) enum State {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Origin {
+pub(super) enum Provenance {
     /// This agent starts it, with the data in this directory.
     Started {
         data_path: Option<String>,
@@ -70,7 +70,7 @@ pub(super) enum Origin {
 pub(super) struct Instance {
     /// `None`: it is surplus, or unidentified.
     pub key: Option<Key>,
-    pub origin: Origin,
+    pub origin: Provenance,
     state: State,
     /// Its guard freezes it without this lease.
     pub pauses_without: Option<LeaseEpoch>,
@@ -96,7 +96,7 @@ impl State {
 }
 
 impl Instance {
-    pub fn new(key: Option<Key>, origin: Origin, state: State) -> Self {
+    pub fn new(key: Option<Key>, origin: Provenance, state: State) -> Self {
         Self {
             key,
             origin,
@@ -130,7 +130,7 @@ impl Instance {
 
     /// Its state file can't be read, so it may run in any slot.
     pub const fn is_unidentified(&self) -> bool {
-        self.key.is_none() && matches!(self.origin, Origin::Unreadable { .. })
+        self.key.is_none() && matches!(self.origin, Provenance::Unreadable { .. })
     }
 
     pub const fn process(&self) -> Option<Process> {
@@ -160,6 +160,6 @@ impl Instance {
 
     /// Whether an earlier agent has started it, and its guard's state isn't read yet.
     pub const fn is_being_adopted(&self) -> bool {
-        matches!((&self.origin, &self.state), (Origin::Adopted, State::Launched))
+        matches!((&self.origin, &self.state), (Provenance::Adopted, State::Launched))
     }
 }

@@ -3,7 +3,7 @@
 use super::{
     Effect, Host, Installed, Key, Launch, Notice, Process, StartFacts, Turn,
     conditions::{self, Start},
-    instance::{Instance, Origin, State},
+    instance::{Instance, Provenance, State},
 };
 use crate::{
     ids::InstanceId,
@@ -19,7 +19,7 @@ impl Host {
         let state = State::Waiting { since: turn.now.raw, has_proposed_ports: false };
         let earlier = self
             .instances
-            .insert(id, Instance::new(Some(key.clone()), Origin::Started { data_path: None }, state));
+            .insert(id, Instance::new(Some(key.clone()), Provenance::Started { data_path: None }, state));
         assert!(earlier.is_none(), "each instance has an id of its own");
         self.slot_mut(key).has_lost_lease = false;
         turn.emit(Effect::Examine { instance: id, ports: self.assigned_ports(id) });
@@ -106,7 +106,7 @@ impl Host {
         let data_path = wanted.spec.storage.snapshots().map(|data| data.path.clone());
         let instance = self.instance_mut(id);
         instance.enter(State::Launched);
-        instance.origin = Origin::Started { data_path };
+        instance.origin = Provenance::Started { data_path };
         instance.pauses_without = launch.pauses_without();
         self.confirm_ports(turn, id);
         turn.emit(Effect::Launch(launch));

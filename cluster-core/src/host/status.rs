@@ -2,7 +2,7 @@
 
 use super::{
     Host, Key, Process, Rules, Wanted,
-    instance::{Origin, State},
+    instance::{Provenance, State},
 };
 use crate::{
     ids::{Generation, InstanceId},
@@ -122,7 +122,7 @@ impl Host {
     pub fn notes(&self) -> Vec<Text> {
         let mut notes = Vec::new();
         for (id, instance) in &self.instances {
-            if let Origin::Unreadable { note, .. } = &instance.origin {
+            if let Provenance::Unreadable { note, .. } = &instance.origin {
                 notes.push(note.clone());
             }
             if let State::Unproven { left } = instance.state() {

@@ -3,7 +3,7 @@
 use super::{
     Effect, Host, LastSnapshot, Notice, Turn,
     desired::instances_here,
-    instance::{Origin, State},
+    instance::{Provenance, State},
 };
 use crate::{
     ids::InstanceId,
@@ -145,7 +145,7 @@ impl Host {
         let Some(wanted) = self.wanted_of(id) else { return LastSnapshot::AsAtStart };
         let Some(data) = wanted.spec.storage.snapshots() else { return LastSnapshot::AsAtStart };
         let keeps_path = match &self.instances[&id].origin {
-            Origin::Started { data_path: Some(path) } => *path == data.path,
+            Provenance::Started { data_path: Some(path) } => *path == data.path,
             _ => true,
         };
         if wanted.stays && keeps_path { LastSnapshot::Skipped } else { LastSnapshot::WithPresentSettings }

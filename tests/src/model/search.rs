@@ -45,7 +45,7 @@ pub struct Trace<M: Model> {
 
 /// How a state was reached: the number of the state before it, and which of its steps led here.
 #[derive(Clone, Copy)]
-struct Origin {
+struct Predecessor {
     before: u32,
     step: u32,
 }
@@ -54,9 +54,9 @@ struct Origin {
 pub fn search<M: Model>(model: &M, mut visit: impl FnMut(&M::State)) -> Found<M> {
     let first_states = model.first_states();
     let mut seen = Fingerprints::default();
-    let mut origins: Vec<Origin> = Vec::new();
+    let mut origins: Vec<Predecessor> = Vec::new();
     let (mut layer, mut next_layer) = (Vec::new(), Vec::new());
-    let mut reached = |origin: Origin, state: M::State, layer: &mut Vec<(u32, M::State)>| {
+    let mut reached = |origin: Predecessor, state: M::State, layer: &mut Vec<(u32, M::State)>| {
         if !seen.insert(model.fingerprint(&state)) {
             return None;
         }
@@ -73,7 +73,7 @@ pub fn search<M: Model>(model: &M, mut visit: impl FnMut(&M::State)) -> Found<M>
         Some(Found { states: origins.len(), fault: Some(trace) })
     };
     for (step, state) in (0..).zip(&first_states) {
-        if let Some(found) = reached(Origin { before: u32::MAX, step }, state.clone(), &mut layer) {
+        if let Some(found) = reached(Predecessor { before: u32::MAX, step }, state.clone(), &mut layer) {
             return found;
         }
     }
@@ -82,7 +82,7 @@ pub fn search<M: Model>(model: &M, mut visit: impl FnMut(&M::State)) -> Found<M>
         for (before, state) in layer.drain(..) {
             model.add_steps(&state, &mut steps);
             for (step, (_, after)) in (0..).zip(steps.drain(..)) {
-                if let Some(found) = reached(Origin { before, step }, after, &mut next_layer) {
+                if let Some(found) = reached(Predecessor { before, step }, after, &mut next_layer) {
                     return found;
                 }
             }
@@ -93,7 +93,7 @@ pub fn search<M: Model>(model: &M, mut visit: impl FnMut(&M::State)) -> Found<M>
 }
 
 /// Repeats the steps that led to the last state.
-fn retrace<M: Model>(model: &M, first: &[M::State], origins: &[Origin], fault: String) -> Trace<M> {
+fn retrace<M: Model>(model: &M, first: &[M::State], origins: &[Predecessor], fault: String) -> Trace<M> {
     let mut path = Vec::new();
     let mut at = *origins.last().expect("a state was found");
     while at.before != u32::MAX {

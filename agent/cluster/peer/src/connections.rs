@@ -2,7 +2,7 @@
 
 use crate::calls::{PeerError, client, timed, within};
 use cluster_core::{
-    address::connections::{CONNECTIONS_MAX, Connection, Connections, Origin},
+    address::connections::{AgentRun, CONNECTIONS_MAX, Connection, Connections},
     ids::{ClusterId, NodeId},
 };
 use holdfast_proto::internal::{ShareConnectionsRequest, share_connections_request as wire};
@@ -17,7 +17,7 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectionList {
     pub ip: IpAddr,
-    pub origin: Origin,
+    pub origin: AgentRun,
     pub connections: Connections,
 }
 
@@ -68,7 +68,7 @@ impl ConnectionList {
             request.connections.iter().take(CONNECTIONS_MAX).map(from_wire).collect::<Option<_>>()?;
         Some(Self {
             ip: ip_of(&request.ip)?,
-            origin: Origin { node: NodeId(request.origin), run: request.run },
+            origin: AgentRun { node: NodeId(request.origin), run: request.run },
             connections,
         })
     }
@@ -83,7 +83,7 @@ mod tests {
         for client in ["10.0.0.9:5000", "[fd00::9]:5000"].map(|text| text.parse::<SocketAddr>().unwrap()) {
             let list = ConnectionList {
                 ip: client.ip(),
-                origin: Origin { node: NodeId(2), run: 7 },
+                origin: AgentRun { node: NodeId(2), run: 7 },
                 connections: [Connection { port: 80, client }].into(),
             };
             let mut request = list.to_wire(ClusterId(1));

@@ -1,6 +1,6 @@
 //! Reads checked values from the merged settings.
 
-use super::layers::{self, ConfigError, Origin, Setting, Value};
+use super::layers::{self, ConfigError, Setting, SettingSource, Value};
 use crate::wording::{nearest, shorten};
 use std::{fmt::Display, path::PathBuf};
 
@@ -54,10 +54,10 @@ impl<'s> Reader<'s> {
         ConfigError::Host { origin: self.origin(key), what: shorten(&what.to_string()).into_owned() }
     }
 
-    pub fn origin(&self, key: &'static str) -> Origin {
+    pub fn origin(&self, key: &'static str) -> SettingSource {
         match self.0.get(key) {
             Some(Setting { origin, .. }) => origin.clone(),
-            None => Origin::Default(key),
+            None => SettingSource::Default(key),
         }
     }
 

@@ -18,7 +18,7 @@ pub use backup::{backup, finish_interrupted, last_backup, save_left};
 pub use command::{VARIABLE, main};
 pub use directory::{
     links::links_out_of,
-    record::{DataState, Origin},
+    record::{DataState, StartSnapshot},
 };
 pub use error::DataError;
 pub use restic::{ResticUnavailable, available, password::change_password, repository::without_credentials};

@@ -1,7 +1,7 @@
 //! Chooses the data that an instance starts with, by what the cluster knows about it.
 
 use crate::{
-    DataError, Known, Origin, Restored, Settings, Snapshot,
+    DataError, Known, Restored, Settings, Snapshot, StartSnapshot,
     directory::{Directory, access, last_start, record::Record},
     finish_interrupted, output,
     restic::{Restic, listing::Listing, repository::without_credentials},
@@ -121,7 +121,7 @@ impl Start<'_> {
         if !self.known.accept_loss {
             return Err(damaged.unwrap_or_else(|| self.missing(&restic, None)));
         }
-        begin_empty(self.settings, &self.directory, Some(Origin::default()))
+        begin_empty(self.settings, &self.directory, Some(StartSnapshot::default()))
     }
 
     /// The snapshots in the workload's store, or in the one that has the newest snapshot.

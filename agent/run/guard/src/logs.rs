@@ -11,7 +11,7 @@ pub mod select;
 mod times;
 
 use self::times::TimeIndex;
-use super::spec::{LogLimits, Origin};
+use super::spec::{LogLimits, OutputSource};
 use cluster_core::time::WallTime;
 use holdfast_common::{clock, files};
 use std::{
@@ -94,12 +94,12 @@ fn segments(dir: &Path) -> io::Result<Vec<(u64, u64)>> {
 }
 
 /// The file that marks where the output of `origin` begins.
-fn mark_path(dir: &Path, start: u64, origin: Origin) -> PathBuf {
+fn mark_path(dir: &Path, start: u64, origin: OutputSource) -> PathBuf {
     let kind = if origin.in_journal { "journal" } else { "origin" };
     dir.join(format!("{start:020}.{}.{kind}", origin.created_at.0))
 }
 
-fn parse_mark(name: &str) -> Option<(u64, Origin)> {
+fn parse_mark(name: &str) -> Option<(u64, OutputSource)> {
     let (start, rest) = name.split_once('.')?;
     let (created_at, kind) = rest.split_once('.')?;
     let in_journal = match kind {
@@ -107,11 +107,11 @@ fn parse_mark(name: &str) -> Option<(u64, Origin)> {
         "journal" => true,
         _ => return None,
     };
-    Some((start.parse().ok()?, Origin { created_at: WallTime(created_at.parse().ok()?), in_journal }))
+    Some((start.parse().ok()?, OutputSource { created_at: WallTime(created_at.parse().ok()?), in_journal }))
 }
 
 /// Where the output of each origin begins, oldest first. What comes before the first mark has an unknown origin.
-fn marks(dir: &Path) -> io::Result<Vec<(u64, Origin)>> {
+fn marks(dir: &Path) -> io::Result<Vec<(u64, OutputSource)>> {
     let entries = match fs::read_dir(dir) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         other => other?,
@@ -128,7 +128,7 @@ fn marks(dir: &Path) -> io::Result<Vec<(u64, Origin)>> {
 /// written nothing here. Output of an unknown origin may be its own.
 fn begin_of(dir: &Path, created_at: WallTime) -> io::Result<u64> {
     let marks = marks(dir)?;
-    let is_other = |(_, origin): &(u64, Origin)| {
+    let is_other = |(_, origin): &(u64, OutputSource)| {
         origin.created_at != created_at && origin.created_at != WallTime::default()
     };
     Ok(match marks.iter().rposition(is_other) {
@@ -173,7 +173,7 @@ impl Writer {
 
     /// Marks where the output of this origin begins, unless the run before had the same. Must be called before the
     /// first write of a run.
-    pub fn begin(&self, origin: Origin) -> io::Result<()> {
+    pub fn begin(&self, origin: OutputSource) -> io::Result<()> {
         let end = self.start + self.length;
         let mut marks = marks(&self.dir)?;
         // That run wrote nothing, or a crash of the host has shortened the output.
@@ -320,7 +320,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let run = |created_at: u64, text: &str| {
             let mut writer = Writer::open(dir.path(), LogLimits::default()).unwrap();
-            writer.begin(Origin { created_at: WallTime(created_at), in_journal: false }).unwrap();
+            writer.begin(OutputSource { created_at: WallTime(created_at), in_journal: false }).unwrap();
             writer.write(text.as_bytes()).unwrap();
         };
         let output = |created_at: u64, from: From| {

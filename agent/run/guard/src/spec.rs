@@ -44,7 +44,7 @@ pub struct GuardSpec {
     pub lease_ms: u64,
     pub logs: LogLimits,
     #[serde(default)]
-    pub origin: Origin,
+    pub origin: OutputSource,
     /// Variables whose values the guard reads when it starts the workload. They are never in a file of the agent.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub secrets: BTreeMap<String, Secret>,
@@ -198,7 +198,7 @@ impl Default for LogLimits {
 /// Where the output of a run comes from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Origin {
+pub struct OutputSource {
     /// When the workload was created: another one of the same name may have been deleted before. Zero if an older agent
     /// started the run.
     pub created_at: WallTime,
@@ -410,7 +410,7 @@ pub(crate) mod tests {
             isolation_grace_ms: 0,
             lease_ms: 2_000,
             logs: LogLimits::default(),
-            origin: Origin::default(),
+            origin: OutputSource::default(),
             secrets: BTreeMap::new(),
             resources: Resources::default(),
             steps: Steps::default(),

@@ -5,7 +5,7 @@ mod stall;
 mod tickle;
 
 use cluster_core::{
-    address::connections::{Connections, Effect, Event, Origin, Tracker},
+    address::connections::{AgentRun, Connections, Effect, Event, Tracker},
     ids::NodeId,
     ledger::{Ledger, Mark, Reach},
 };
@@ -32,7 +32,7 @@ const ATTEMPTS: u32 = 3;
 /// Returns the queue for the lists of other agents, and the task that does the work.
 pub fn start(local: LocalNode) -> (mpsc::Sender<ConnectionList>, impl Future<Output = ()>) {
     let (queue, received) = mpsc::channel(LISTS_QUEUED);
-    let origin = Origin { node: local.identity.node, run: rand::random() };
+    let origin = AgentRun { node: local.identity.node, run: rand::random() };
     (queue, Task { local, origin, trackers: BTreeMap::new(), list_at: Instant::now() }.run(received))
 }
 
@@ -65,7 +65,7 @@ fn addresses(ledger: &Ledger, me: NodeId) -> BTreeMap<IpAddr, Address> {
 
 struct Task {
     local: LocalNode,
-    origin: Origin,
+    origin: AgentRun,
     trackers: BTreeMap<IpAddr, Tracker>,
     list_at: Instant,
 }

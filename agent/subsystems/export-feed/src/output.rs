@@ -256,7 +256,7 @@ mod tests {
     use super::*;
     use holdfast_guard::{
         logs::Writer,
-        spec::{LogLimits, Origin},
+        spec::{LogLimits, OutputSource},
     };
 
     #[test]
@@ -265,7 +265,7 @@ mod tests {
         let dir = logs::slot_dir(guards.path(), "web", 0);
         let run = |in_journal: bool, limits: LogLimits, text: &str| {
             let mut writer = Writer::open(&dir, limits).unwrap();
-            writer.begin(Origin { created_at: WallTime(1), in_journal }).unwrap();
+            writer.begin(OutputSource { created_at: WallTime(1), in_journal }).unwrap();
             writer.write(text.as_bytes()).unwrap();
         };
         // The messages, and how many bytes are lost.

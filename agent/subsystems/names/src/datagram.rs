@@ -11,7 +11,7 @@ use tokio::{io::Interest, net::UdpSocket};
 
 /// The sender of a datagram, and the address that it was sent to.
 #[derive(Clone, Copy)]
-pub struct Origin {
+pub struct ReturnPath {
     sender: libc::sockaddr_storage,
     sender_bytes: libc::socklen_t,
     /// The kernel's message `IP_PKTINFO` or `IPV6_PKTINFO`, aligned as its header needs.
@@ -19,7 +19,7 @@ pub struct Origin {
     control_bytes: usize,
 }
 
-impl Origin {
+impl ReturnPath {
     pub fn sender(&self) -> SocketAddr {
         let sender = &raw const self.sender;
         // SAFETY: the storage is initialised, and is large enough and aligned for both types.
@@ -60,10 +60,10 @@ pub fn report_destinations(socket: &UdpSocket) -> io::Result<()> {
 }
 
 #[allow(clippy::unnecessary_cast, reason = "the length has 32 bits with musl")]
-pub async fn receive(socket: &UdpSocket, buffer: &mut [u8]) -> io::Result<(usize, Origin)> {
+pub async fn receive(socket: &UdpSocket, buffer: &mut [u8]) -> io::Result<(usize, ReturnPath)> {
     let receive = || {
         // SAFETY: all fields are numbers.
-        let mut origin: Origin = unsafe { mem::zeroed() };
+        let mut origin: ReturnPath = unsafe { mem::zeroed() };
         origin.sender_bytes = size_of_val(&origin.sender).try_into().expect("it has 128 bytes");
         origin.control_bytes = size_of_val(&origin.control);
         let mut part = libc::iovec { iov_base: buffer.as_mut_ptr().cast(), iov_len: buffer.len() };
@@ -78,7 +78,7 @@ pub async fn receive(socket: &UdpSocket, buffer: &mut [u8]) -> io::Result<(usize
 }
 
 /// Never waits: an answer that can't be sent is lost, and the client asks again.
-pub fn send(socket: &UdpSocket, bytes: &[u8], mut to: Origin) {
+pub fn send(socket: &UdpSocket, bytes: &[u8], mut to: ReturnPath) {
     let mut part = libc::iovec { iov_base: bytes.as_ptr().cast_mut().cast(), iov_len: bytes.len() };
     let header = to.header(&mut part);
     // SAFETY: the header points to buffers of the stated sizes, which live through the calls. The control message has

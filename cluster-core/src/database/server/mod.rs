@@ -226,7 +226,7 @@ impl<E: Engine> Step<'_, E> {
 
     /// Data that Holdfast hasn't run isn't touched without an order.
     fn has_own_data(&self) -> bool {
-        self.engine.data().is_some_and(|data| data.generation != Generation(0))
+        self.engine.data().is_some_and(|data| !data.is_foreign())
     }
 
     fn wait(&mut self) -> Outcome<ServerState, E> {

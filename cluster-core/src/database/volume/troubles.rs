@@ -1,6 +1,6 @@
 //! What people must know of a volume, for `status` and for alerts.
 
-use super::{Volume, origin::Origin};
+use super::{Volume, origin::FirstData};
 use crate::{
     database::troubles::{Kind, Trouble},
     ids::NodeId,
@@ -186,12 +186,12 @@ impl Volume<'_> {
             }
             None if self.has_only_unusable_copies() => volumes::NO_USABLE_COPY.with(&[&name]),
             None if !complete.is_empty() => volumes::AWAITS_COMPLETE_COPY.with(&[&name, &names(&complete)]),
-            None | Some(Origin::UnknownImages) => volumes::NEWEST_UNKNOWN.with(&[&name]),
-            Some(Origin::Directory(node) | Origin::Image(node)) => {
+            None | Some(FirstData::UnknownImages) => volumes::NEWEST_UNKNOWN.with(&[&name]),
+            Some(FirstData::Directory(node) | FirstData::Image(node)) => {
                 volumes::AWAITS_SOURCE.with(&[&name, &names(&[node])])
             }
-            Some(Origin::Unreported) => volumes::EXAMINING.with(&[&name, path]),
-            Some(Origin::Ambiguous(nodes)) => volumes::AMBIGUOUS.with(&[&name, &names(&nodes), path]),
+            Some(FirstData::Unreported) => volumes::EXAMINING.with(&[&name, path]),
+            Some(FirstData::Ambiguous(nodes)) => volumes::AMBIGUOUS.with(&[&name, &names(&nodes), path]),
         })
     }
 

@@ -135,8 +135,18 @@ impl ServerReport {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct DataMark {
     pub system: u64,
-    /// The newest generation of which it may have records. Zero: Holdfast hasn't run this data.
+    /// The newest generation of which it may have records, or `FOREIGN`.
     pub generation: Generation,
+}
+
+impl DataMark {
+    /// The generation of data that Holdfast hasn't run.
+    pub const FOREIGN: Generation = Generation(0);
+
+    #[must_use]
+    pub fn is_foreign(self) -> bool {
+        self.generation == Self::FOREIGN
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]

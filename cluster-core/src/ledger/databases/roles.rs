@@ -8,10 +8,11 @@ use super::{
     upgrade,
 };
 use crate::{
-    database::{Database, volume::origin::Origin},
+    database::{Database, volume::origin::FirstData},
     ids::{Generation, InstanceId, NodeId},
     ledger::{
-        DataSource, EventType, Feature, Ledger, Rejection, RejectionReason, Remount, Reply, Workload,
+        DataMark, DataSource, EventType, Feature, Ledger, Rejection, RejectionReason, Remount, Reply,
+        Workload,
         apply::{Entry, Outcome, reject},
     },
     limits::NUMBER_MAX,
@@ -211,7 +212,7 @@ fn promoted(
     let epoch =
         epoch.ok_or_else(|| reject(RejectionReason::EpochMismatch, format!("node {on} has no lease")))?;
     let origin = database.volume().and_then(|volume| volume.origin());
-    if roles.primary.is_none() && origin == Some(Origin::Directory(node)) {
+    if roles.primary.is_none() && origin == Some(FirstData::Directory(node)) {
         roles.is_unproven = match roles.volume.source() {
             Some(source) => !matches!(source, DataSource::Directory { is_proven: true, .. }),
             None => {
@@ -220,14 +221,14 @@ fn promoted(
             }
         };
     }
-    roles.adopts = origin == Some(Origin::Directory(node));
+    roles.adopts = origin == Some(FirstData::Directory(node));
     roles.volume.starts_at_source |= roles.adopts
         && ledger.has(Feature::Groups)
         && database.volume().is_some_and(|volume| volume.service_runs_on(node));
     roles.verification = 0;
     // Restored or adopted data descends from none of the copies.
     let descends = roles.ready_restore().is_none() && !roles.adopts;
-    let parent = if descends { held.best_generation() } else { Generation(0) };
+    let parent = if descends { held.best_generation() } else { DataMark::FOREIGN };
     // Data of another ledger may have a higher generation.
     let marks = database.held().into_iter().map(|held| held.best_generation());
     let newest = marks.fold(ledger.generation, Generation::max).min(Generation(NUMBER_MAX));
@@ -235,7 +236,7 @@ fn promoted(
     // An earlier promotion from the same data may have accepted a loss already.
     let earlier = roles.forks.iter().filter(|fork| fork.generation >= parent).map(|fork| fork.loss).max();
     roles.forks.retain(|fork| fork.generation < parent);
-    if parent != Generation(0) {
+    if parent != DataMark::FOREIGN {
         let loss = earlier.map_or(*loss, |earlier| earlier.max(*loss));
         roles.forks.push(Fork { generation: parent, position: held.position, loss });
     }

@@ -275,11 +275,24 @@ pub struct Findings {
     pub files: Vec<String>,
 }
 
-/// A volume has no log positions. The server reports this as the position of its image, so that the best one is promoted.
+/// Orders the images of one generation, so that the best one is promoted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ImageRank {
     HadIoError = 0,
     Followed = 1,
     /// It was the primary of its generation.
     Led = 2,
+}
+
+impl ImageRank {
+    /// A volume has no log positions, and the stored report of a server has the rank in their field.
+    #[must_use]
+    pub const fn to_position(self) -> u64 {
+        self as u64
+    }
+
+    #[must_use]
+    pub fn from_position(position: u64) -> Option<Self> {
+        [Self::HadIoError, Self::Followed, Self::Led].into_iter().find(|rank| rank.to_position() == position)
+    }
 }

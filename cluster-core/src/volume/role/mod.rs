@@ -155,7 +155,7 @@ impl Role {
         host.act(Action::Order(Order::Hold(held)), orders);
         match image.status {
             Status::Holding { after: durable, .. } if durable >= after => {
-                ServerState::Holds { after, position: image.rank }
+                ServerState::Holds { after, position: image.rank.to_position() }
             }
             _ => ServerState::Starting,
         }

@@ -3,7 +3,7 @@
 use super::Assignment;
 use crate::{
     ids::{CopyId, Generation},
-    ledger::DataMark,
+    ledger::{DataMark, ImageRank},
     volume::{Content, Header, Order, Status},
 };
 use core::time::Duration;
@@ -15,8 +15,7 @@ pub struct OpenImage {
     pub system: u64,
     pub copy: CopyId,
     pub header: Header,
-    /// As `ImageRank`.
-    pub rank: u64,
+    pub rank: ImageRank,
     pub status: Status,
     pub stream: Stream,
     /// For how long the file system has been waiting for an answer.

@@ -93,7 +93,7 @@ impl Server {
             system: SYSTEM,
             copy: CopyId(1),
             header,
-            rank: 1,
+            rank: crate::ledger::ImageRank::Followed,
             status,
             stream: Stream::Absent,
             waits_for: Duration::ZERO,

@@ -175,7 +175,7 @@ impl Platform for Site<'_> {
             system: image.system,
             copy: image.copy,
             header: io.header,
-            rank: rank as u64,
+            rank,
             status: io.status.clone(),
             stream: if io.caught_up_by.is_some() { Stream::CaughtUp } else { Stream::Absent },
             waits_for: io.waits_since.map(|since| self.world.now.since(since)).unwrap_or_default(),

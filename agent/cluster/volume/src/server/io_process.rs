@@ -185,7 +185,7 @@ impl IoProcess {
             system: self.label.system,
             copy: self.label.copy,
             header: self.label.header,
-            rank: self.label.rank() as u64,
+            rank: self.label.rank(),
             status: self.report.status.clone(),
             stream: self.report.stream,
             waits_for: self.waits_for(),

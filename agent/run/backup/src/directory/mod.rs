@@ -13,7 +13,6 @@ pub(super) mod walk;
 
 use crate::{DataError, Settings};
 use access::Access;
-use cluster_core::ids::Generation;
 use holdfast_common::{files::sync_parent, kernel::sync_tree, mounts};
 use record::Record;
 use rustix::{
@@ -254,7 +253,7 @@ impl Directory {
         let kept = self.name_for_kept();
         if self.is_mount || !self.inner.is_empty() {
             let before = self.record();
-            self.write_record(&Record { generation: Generation(0), ..record.clone() })?;
+            self.write_record(&record.during_restore())?;
             for (directory, new) in inner {
                 let kept = directory.name_for_kept();
                 directory.replace_entries(new, &kept, before.as_ref())?;

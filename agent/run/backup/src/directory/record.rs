@@ -18,11 +18,12 @@ use std::{fs, ops::Not, os::unix::fs::MetadataExt as _, path::Path};
 
 const ATTRIBUTE: &str = "user.holdfast";
 const MAX_BYTES: usize = 1_024;
+const RESTORING: Generation = Generation(0);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub cluster: ClusterId,
-    /// 0: a restore into this directory was interrupted.
+    /// See `during_restore`.
     pub generation: Generation,
     /// The directory was empty when the placement began, and no snapshot had content since. An empty directory is a sign
     /// of lost data otherwise.
@@ -33,7 +34,7 @@ pub(crate) struct Record {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub from: Option<Origin>,
+    pub from: Option<StartSnapshot>,
 }
 
 /// What the record of a data directory says. The command `state` prints it.
@@ -47,7 +48,7 @@ pub struct DataState {
     /// Why the last snapshot after the instance's end wasn't written.
     pub failed: Option<String>,
     /// The snapshot that was restored before this generation started.
-    pub from: Option<Origin>,
+    pub from: Option<StartSnapshot>,
     /// This generation began with an empty directory.
     pub began_empty: bool,
 }
@@ -55,7 +56,7 @@ pub struct DataState {
 /// The snapshot that a placement started with. An empty id: it started with an empty directory, although older data is
 /// known.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Origin {
+pub struct StartSnapshot {
     pub id: String,
     pub taken_at: WallTime,
 }
@@ -79,9 +80,15 @@ impl Record {
         Self { cluster: settings.cluster, generation: settings.generation, ..Self::default() }
     }
 
+    /// The record of a directory while its content is replaced. The format has no field for that, and says it by a
+    /// generation that no placement has.
+    pub fn during_restore(&self) -> Self {
+        Self { generation: RESTORING, ..self.clone() }
+    }
+
     /// Whether a restore into the directory began, and didn't finish.
     pub fn is_interrupted(&self) -> bool {
-        self.generation == Generation(0)
+        self.generation == RESTORING
     }
 
     /// Whether the placement of these settings wrote it.
@@ -150,7 +157,7 @@ mod tests {
             &id[..16]
         );
         let snapshot = snapshot::parse(json.as_bytes(), ClusterId(1)).unwrap().remove(0);
-        let from = Some(Origin { id: snapshot.id.clone(), taken_at: snapshot.time });
+        let from = Some(StartSnapshot { id: snapshot.id.clone(), taken_at: snapshot.time });
         let record = Record {
             cluster: snapshot.cluster,
             generation: snapshot.generation,

@@ -8,7 +8,7 @@ pub(super) mod owners;
 pub(super) mod sparse;
 
 use crate::{
-    DataError, Origin, Settings, Snapshot,
+    DataError, Settings, Snapshot, StartSnapshot,
     directory::{Directory, last_start, links, record::Record},
     output,
     restic::{Restic, listing::Listing},
@@ -69,7 +69,7 @@ pub(crate) fn restore_by_records(settings: &Settings) -> Result<Restored, DataEr
         Ok(Some(restored)) => return Ok(restored),
         Ok(None) => {}
         Err(DataError::Damaged { .. }) if settings.accepts_loss() => {
-            return begin_empty(settings, &directory, Some(Origin::default()));
+            return begin_empty(settings, &directory, Some(StartSnapshot::default()));
         }
         Err(damage @ DataError::Damaged { .. }) => {
             return Err(DataError::StartsDamaged {
@@ -91,7 +91,7 @@ pub(crate) fn restore_by_records(settings: &Settings) -> Result<Restored, DataEr
 pub(crate) fn begin_empty(
     settings: &Settings,
     directory: &Directory,
-    from: Option<Origin>,
+    from: Option<StartSnapshot>,
 ) -> Result<Restored, DataError> {
     let has_data = directory.has_content()?;
     if !has_data {
@@ -268,7 +268,7 @@ pub(crate) fn restore_snapshot(
     directory.create_parents()?;
     let work = directory.lock()?;
     let restic = restic.hold(directory, &work)?;
-    let from = Origin { id: snapshot.id.clone(), taken_at: snapshot.time };
+    let from = StartSnapshot { id: snapshot.id.clone(), taken_at: snapshot.time };
     let download = Download::prepare(&restic, directory, work, snapshot)?;
     output::print(&format!(
         "restoring {} from the snapshot {} of {} by {}, {}",

@@ -7,7 +7,8 @@ use crate::{
 };
 use cluster_core::{ids::Generation, time::WallTime};
 use holdfast_backup::{
-    Known, KnownSnapshot, Origin, Restored, Settings, Snapshot, backup, last_backup, restore_if_needed, state,
+    Known, KnownSnapshot, Restored, Settings, Snapshot, StartSnapshot, backup, last_backup,
+    restore_if_needed, state,
 };
 use std::fs;
 
@@ -75,7 +76,7 @@ pub fn a_replaced_disk_is_noticed() {
     assert!(!site.data("a").exists());
     change(&mut settings, &|known| known.may_lose_ms = 10 * MINUTE_MS);
     assert!(matches!(restore_if_needed(&settings).unwrap(), Restored::Snapshot { .. }));
-    let from = Origin { id: snapshot.id, taken_at: snapshot.time };
+    let from = StartSnapshot { id: snapshot.id, taken_at: snapshot.time };
     assert_eq!(state(&settings).unwrap().from, Some(from));
 
     // Without any snapshot, only a person can decide.
@@ -85,7 +86,7 @@ pub fn a_replaced_disk_is_noticed() {
     assert!(text.contains("is gone") && text.contains("start other --accept-loss"), "{text}");
     change(&mut lost, &|known| known.accept_loss = true);
     assert_eq!(restore_if_needed(&lost).unwrap(), Restored::Empty);
-    assert_eq!(state(&lost).unwrap().from, Some(Origin::default()));
+    assert_eq!(state(&lost).unwrap().from, Some(StartSnapshot::default()));
     assert_eq!(restore_if_needed(&lost).unwrap(), Restored::Current);
 }
 

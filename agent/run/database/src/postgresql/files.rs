@@ -59,7 +59,7 @@ impl DataDir {
         dir.read()?;
         dir.look_for_kept_data();
         // Data of release 0.2 has no id yet.
-        if dir.mark().is_some_and(|mark| mark.generation != Generation(0)) {
+        if dir.mark().is_some_and(|mark| !mark.is_foreign()) {
             dir.claim()?;
         }
         Ok(dir)

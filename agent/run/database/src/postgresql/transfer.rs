@@ -16,6 +16,7 @@ use cluster_core::{
     database::duty::Source,
     database::server::{Engine as _, Keep, Position, Progress, Transfer},
     ids::Generation,
+    ledger::DataMark,
 };
 use serde::{Deserialize, de::IgnoredAny};
 use std::path::{Path, PathBuf};
@@ -52,7 +53,7 @@ impl Postgresql {
         initdb.args(["--encoding=UTF8", "--locale=C.UTF-8", "--data-checksums"]);
         initdb.args(["--auth-local=peer", "--auth-host=scram-sha-256"]).arg(self.dir.copy());
         process::output(&mut initdb)?;
-        self.dir.replace(Generation(0), Keep::ForGood)
+        self.dir.replace(DataMark::FOREIGN, Keep::ForGood)
     }
 
     pub(super) fn restore_download(&mut self) -> Result<()> {
@@ -61,17 +62,15 @@ impl Postgresql {
         let mut restored = self.host.clone();
         restored.path = self.dir.copy();
         let system = Control::read(&restored).ok().map(|control| control.system);
-        let is_same_database = self
-            .dir
-            .mark()
-            .is_some_and(|mark| mark.generation != Generation(0) && Some(mark.system) == system);
+        let is_same_database =
+            self.dir.mark().is_some_and(|mark| !mark.is_foreign() && Some(mark.system) == system);
         if is_same_database
             && let Err(error) =
                 own_files::copy_configuration(&self.host, &self.message.orders.spec, &restored.path)
         {
             say(&format!("the settings and login rules may be those of the snapshot: {error}"));
         }
-        self.dir.replace(Generation(0), Keep::ForGood)
+        self.dir.replace(DataMark::FOREIGN, Keep::ForGood)
     }
 
     pub(super) fn begin_transfer(&mut self, transfer: Transfer, source: &Source) -> Result<()> {

@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     logs::{Writer, segment_path},
-    spec::{LogLimits, Origin},
+    spec::{LogLimits, OutputSource},
 };
 use proptest::prelude::*;
 use std::{
@@ -79,7 +79,7 @@ fn output_of_an_earlier_workload_is_neither_shown_nor_missed() {
     let dir = written(8, "");
     let mut writer = Writer::open(dir.path(), LogLimits { segment_bytes: 8, segments: 2 }).unwrap();
     for (created_at, text) in [(1, "a long and unfinished line"), (2, "new\n")] {
-        writer.begin(Origin { created_at: WallTime(created_at), in_journal: false }).unwrap();
+        writer.begin(OutputSource { created_at: WallTime(created_at), in_journal: false }).unwrap();
         writer.write(text.as_bytes()).unwrap();
     }
     let of = |created_at| select(dir.path(), Some(WallTime(created_at)), ALL).unwrap();

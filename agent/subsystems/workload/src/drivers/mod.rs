@@ -22,7 +22,7 @@ use cluster_core::{
 use holdfast_common::private::secret_directory;
 use holdfast_guard::{
     client_files::{ClientFiles, UNLIMITED_MS},
-    spec::{GuardSpec, LogLimits, Origin, Step, Steps},
+    spec::{GuardSpec, LogLimits, OutputSource, Step, Steps},
 };
 use std::{
     collections::BTreeMap,
@@ -133,7 +133,7 @@ pub fn without_placement(
         isolation_grace_ms: 0,
         lease_ms: LONG_LEASE_MS,
         logs: LogLimits::default(),
-        origin: Origin::default(),
+        origin: OutputSource::default(),
         secrets: variables
             .iter()
             .map(|(name, secret)| (name.clone(), secret_directory::resolved(secret)))

@@ -8,7 +8,7 @@ fn a_new_volume_waits_until_each_host_has_reported_its_directory() {
     story.host(N3).directory = FILES;
     story.host(N3).stuck = Some(Stuck::Starting);
     story.order(with_copies());
-    story.assert_waits_with(Origin::Unreported);
+    story.assert_waits_with(FirstData::Unreported);
     story.finish_work(N3);
     story.assert_serves_on(N3);
 }
@@ -36,7 +36,7 @@ fn the_operator_chooses_between_different_directories() {
     story.host(N1).directory = DirectorySummary { bytes: GIB, ..FILES };
     story.host(N3).directory = FILES;
     story.order(with_copies());
-    story.assert_waits_with(Origin::Ambiguous(
+    story.assert_waits_with(FirstData::Ambiguous(
         story.volume().copies.nodes().filter(|node| *node != N2).collect(),
     ));
     story.order(with_copies_from("n3"));
@@ -47,9 +47,9 @@ fn the_operator_chooses_between_different_directories() {
 fn the_directory_of_a_running_unit_is_adopted() {
     const UNIT: &str = "mariadb.service";
     for (found, running, origin) in [
-        (FILES, vec![N3], Origin::Directory(N3)),
-        (FILES, vec![N2, N3], Origin::Ambiguous(vec![N2, N3])),
-        (DirectorySummary::default(), vec![N2, N3], Origin::Directory(N2)),
+        (FILES, vec![N3], FirstData::Directory(N3)),
+        (FILES, vec![N2, N3], FirstData::Ambiguous(vec![N2, N3])),
+        (DirectorySummary::default(), vec![N2, N3], FirstData::Directory(N2)),
     ] {
         let mut story = Story::of_level_4();
         story.host(N1).directory = found;
@@ -74,11 +74,11 @@ fn a_restored_ledger_needs_every_image() {
     story.play.ledger.workloads.get_mut(SERVERS).unwrap().roles = Some(Box::new(roles));
     let image = story.host(N1).image.take();
     story.settle();
-    story.assert_waits_with(Origin::UnknownImages);
+    story.assert_waits_with(FirstData::UnknownImages);
 
     story.host(N1).image = image;
     story.step_servers();
-    assert_eq!(story.volume().origin(), Some(Origin::Image(N2)));
+    assert_eq!(story.volume().origin(), Some(FirstData::Image(N2)));
     story.settle();
     story.assert_serves_on(N2);
 }
@@ -94,7 +94,7 @@ fn a_deleted_service_resumes_with_the_image_of_its_last_primary() {
     story.host(N1).directory = FILES;
     story.host(N3).stuck = Some(Stuck::Starting);
     story.order(with_copies());
-    story.assert_waits_with(Origin::Unreported);
+    story.assert_waits_with(FirstData::Unreported);
     story.finish_work(N3);
     story.assert_serves_on(N3);
     assert_eq!(story.system(), system);
@@ -118,9 +118,9 @@ fn images_are_not_resumed_after_a_give_back_and_a_deletion() {
     for body in [deleted(), with_copies(), without_copies(), deleted(), with_copies()] {
         story.order(body);
     }
-    story.assert_waits_with(Origin::UnknownImages);
+    story.assert_waits_with(FirstData::UnknownImages);
     story.order(with_copies_from("n1"));
-    story.assert_waits_with(Origin::UnknownImages);
+    story.assert_waits_with(FirstData::UnknownImages);
     story.order(with_copies_from("n2"));
     story.assert_serves_on(N2);
     assert_ne!(story.system(), outdated);

@@ -15,7 +15,7 @@ mod usable;
 
 use super::{
     orders::{Task, VolumeOrders},
-    origin::Origin,
+    origin::FirstData,
     *,
 };
 use crate::{
@@ -193,7 +193,7 @@ fn an_adoption_stops_the_service_only_for_the_last_pass() {
     story.host(N1).directory = FILES;
     story.host(N2).stuck = Some(Stuck::FirstPass);
     story.order(with_copies());
-    assert_eq!(story.volume().origin(), Some(Origin::Directory(N2)));
+    assert_eq!(story.volume().origin(), Some(FirstData::Directory(N2)));
     assert_eq!(story.service_generation(), running);
     assert!(!story.volume().orders(N2).service_is_stopped);
 
@@ -212,7 +212,7 @@ fn an_adoption_waits_for_its_lost_host() {
     story.order(with_copies());
     story.play.lose(&["n2"]);
     story.settle();
-    story.assert_waits_with(Origin::Directory(N2));
+    story.assert_waits_with(FirstData::Directory(N2));
     story.play.return_of("n2");
     story.finish_work(N2);
     story.assert_serves_on(N2);

@@ -120,7 +120,7 @@ impl Host {
         let state = match duty {
             _ if self.stuck == Some(Stuck::Starting) => ServerState::Starting,
             Duty::Wait => ServerState::Waits,
-            Duty::Hold { after } => ServerState::Holds { after, position: self.rank() as u64 },
+            Duty::Hold { after } => ServerState::Holds { after, position: self.rank().to_position() },
             Duty::Follow(_) if self.stuck == Some(Stuck::CatchingUp) => ServerState::Copies { percent: 50 },
             Duty::Follow(source) => {
                 self.image = Some(DataMark { system: source.system, generation: source.generation });
@@ -394,7 +394,7 @@ impl Story {
     }
 
     #[track_caller]
-    pub fn assert_waits_with(&self, origin: Origin) {
+    pub fn assert_waits_with(&self, origin: FirstData) {
         assert_eq!((self.volume().origin(), self.service_node()), (Some(origin), None));
         assert_eq!(self.volume().copies.primary(), None);
     }

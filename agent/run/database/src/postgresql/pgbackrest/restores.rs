@@ -17,8 +17,7 @@ use crate::{
 use cluster_core::{
     database::restore::LastCommits,
     database::server::Keep,
-    ids::Generation,
-    ledger::{DatabaseSpec, RestorePoint, RestoreTest, RestoredState},
+    ledger::{DataMark, DatabaseSpec, RestorePoint, RestoreTest, RestoredState},
 };
 use holdfast_common::clock;
 use std::{
@@ -193,8 +192,7 @@ impl Postgresql {
             }
         };
         self.restores.restoring = Some(wanted.order);
-        let is_new_cluster =
-            orders.present.is_none() && self.dir.mark().is_none_or(|mark| mark.generation == Generation(0));
+        let is_new_cluster = orders.present.is_none() && self.dir.mark().is_none_or(DataMark::is_foreign);
         let restore = move |runner: &Runner| {
             let recovery = recovery?;
             if is_new_cluster {
@@ -252,7 +250,7 @@ impl Postgresql {
                 self.restores.reached = Some(reached);
                 self.take_configuration_of_origin()?;
                 self.dir.take_prepared(&self.host.aside.join(ORIGIN_DIRECTORY))?;
-                return self.dir.replace(Generation(0), Keep::ForGood).map(|()| true);
+                return self.dir.replace(DataMark::FOREIGN, Keep::ForGood).map(|()| true);
             }
             Ok(Beginning::Refused) => {
                 self.restores.obstacle = Some(Fault::OtherDatabase(self.host.workload.clone()).to_string());
