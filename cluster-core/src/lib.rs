@@ -6,6 +6,7 @@
 
 pub mod address;
 pub mod alerting;
+pub mod any_error;
 pub mod availability;
 mod calendar;
 mod checksum;

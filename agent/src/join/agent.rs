@@ -1,8 +1,8 @@
 //! The agent of this host, as `holdfast join` finds, stops and starts it: as a service, by hand, or not at all.
 
-use super::failed;
+use super::{failed, refused};
 use holdfast_certificates::credentials::tls_files;
-use holdfast_cli::{AgentArgs, CliError, client::CliClient};
+use holdfast_cli::{AgentArgs, CliError, Reason, client::CliClient};
 use holdfast_common::{
     StorageError, local_socket,
     lock::DirLock,
@@ -92,11 +92,14 @@ impl HostAgent {
         if let Some(setting) =
             flag.or_else(|| variables.iter().map(|(name, _)| name).find(of_joining).map(String::as_str))
         {
-            return Err(failed(format!(
-                "this host's agent (process {}) was started with {setting}, which overrides its file; stop it, or start it \
+            return Err(refused(
+                Reason::NotSetUp,
+                format!(
+                    "this host's agent (process {}) was started with {setting}, which overrides its file; stop it, or start it \
                  without that, and run this again",
-                process.as_raw_pid()
-            )));
+                    process.as_raw_pid()
+                ),
+            ));
         }
         (self.context.flags, self.context.variables) = (args.flags(None), variables);
         (self.file, self.process) = (file, Some(process));
@@ -152,7 +155,10 @@ impl HostAgent {
                 Err(StorageError::InUse { .. }) if began.elapsed() < ENDS_WITHIN => {}
                 Err(StorageError::InUse { .. }) => {
                     let dir = data_dir.display();
-                    return Err(failed(format!("an agent uses {dir}; stop it, and run this again")));
+                    return Err(refused(
+                        Reason::WrongState,
+                        format!("an agent uses {dir}; stop it, and run this again"),
+                    ));
                 }
                 taken => return taken.map_err(failed),
             }
@@ -185,15 +191,16 @@ impl HostAgent {
                 (Some(status), _) if status.cluster == cluster && is_member(&status) => return Ok(()),
                 (Some(status), _) => status.reasons.first().cloned().unwrap_or_default(),
                 (None, Some(Note::Failed(why))) => {
-                    return Err(failed(format!("the agent can't start: {why}")));
+                    return Err(refused(Reason::CannotStart, format!("the agent can't start: {why}")));
                 }
                 (None, Some(Note::Waits(why))) => why,
                 (None, _) => "its agent doesn't answer; see its log (`journalctl -u holdfast`)".to_owned(),
             };
             if !is_patient || began.elapsed() >= JOINS_WITHIN {
-                return Err(failed(format!(
-                    "this host has its settings, but isn't a member of {cluster} yet: {why}"
-                )));
+                return Err(refused(
+                    Reason::Unfinished,
+                    format!("this host has its settings, but isn't a member of {cluster} yet: {why}"),
+                ));
             }
             tokio::time::sleep(ASK_AGAIN).await;
         }

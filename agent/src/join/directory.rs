@@ -2,9 +2,9 @@
 //!
 //! Entries are moved one by one, as the directory may be a mount point, and may have files of other programs.
 
-use super::failed;
+use super::{failed, refused};
 use holdfast_certificates::credentials::Credentials;
-use holdfast_cli::CliError;
+use holdfast_cli::{CliError, Reason};
 use holdfast_common::{
     StorageError, clock, files,
     lock::DirLock,
@@ -33,13 +33,18 @@ impl Staging {
         let me = rustix::process::geteuid().as_raw();
         if let Some(owner) = fs::metadata(data_dir).ok().map(|dir| dir.uid()).filter(|owner| *owner != me) {
             let who = if owner == 0 { "root".to_owned() } else { format!("the user with the id {owner}") };
-            return Err(failed(format!("{} belongs to {who}; run this as that user", data_dir.display())));
+            return Err(refused(
+                Reason::WrongHost,
+                format!("{} belongs to {who}; run this as that user", data_dir.display()),
+            ));
         }
         files::create_dir(data_dir).map_err(|error| failed(format!("{error}; run this as root")))?;
         files::create_dir(&data_dir.join(JOINING)).map_err(failed)?;
         match DirLock::take(&data_dir.join(JOINING).join("command")) {
             Ok(command) => Ok(Self { data_dir: data_dir.to_owned(), _command: command }),
-            Err(StorageError::InUse { .. }) => Err(failed("another `holdfast join` runs on this host")),
+            Err(StorageError::InUse { .. }) => {
+                Err(refused(Reason::WrongState, "another `holdfast join` runs on this host"))
+            }
             Err(error) => Err(failed(error)),
         }
     }

@@ -13,9 +13,10 @@ mod target;
 pub use agent::START_ANEW;
 
 use agent::HostAgent;
+use cluster_core::any_error::format_err;
 use directory::Staging;
 use futures::{FutureExt as _, future::LocalBoxFuture};
-use holdfast_cli::{CliError, JoinArgs, Joined, confirm, text::clean};
+use holdfast_cli::{CliError, JoinArgs, Joined, Reason, confirm, text::clean};
 use holdfast_common::disaster_recovery_files;
 use holdfast_config::join_settings::JoinSettings;
 use settings::Settings;
@@ -27,7 +28,11 @@ pub fn main(args: JoinArgs, token: Option<String>) -> LocalBoxFuture<'static, Re
 }
 
 fn failed(why: impl std::fmt::Display) -> CliError {
-    CliError::Failed(clean(&why.to_string()).into_owned())
+    format_err!("{}", clean(&why.to_string())).into()
+}
+
+fn refused(reason: Reason, why: impl std::fmt::Display) -> CliError {
+    CliError::Failed(reason, clean(&why.to_string()).into_owned())
 }
 
 async fn join(args: JoinArgs, token: Option<String>) -> Result<Joined, CliError> {

@@ -1,8 +1,8 @@
 //! The arguments of `holdfast join`, and the agent's settings before and after it.
 
-use super::{agent::HostAgent, failed};
+use super::{agent::HostAgent, failed, refused};
 use holdfast_certificates::token::Token;
-use holdfast_cli::CliError;
+use holdfast_cli::{CliError, Reason};
 use holdfast_common::files;
 use holdfast_config::{
     AgentConfig, Context, FlagValue, join_settings::JoinSettings, names::check_seed, with_port,
@@ -49,7 +49,10 @@ impl Settings {
         let old_text = match fs::File::open(&file).map_err(|error| error.kind()) {
             Err(std::io::ErrorKind::NotFound) if agent.has_usual_file() => String::new(),
             Err(std::io::ErrorKind::PermissionDenied) => {
-                return Err(failed(format!("this user can't read {}; run this as root", file.display())));
+                return Err(refused(
+                    Reason::WrongHost,
+                    format!("this user can't read {}; run this as root", file.display()),
+                ));
             }
             _ => holdfast_config::read(&file)?,
         };
@@ -84,20 +87,26 @@ impl Settings {
         }));
         let config = match holdfast_config::load_text(&self.file, &self.text(wanted)?, &context) {
             Err(holdfast_config::ConfigError::NoCertificate { .. }) if self.token.is_none() => {
-                return Err(failed(format!(
-                    "this host needs a certificate of the cluster: run `holdfast token create --role node` there, and add \
+                return Err(refused(
+                    Reason::NotSetUp,
+                    format!(
+                        "this host needs a certificate of the cluster: run `holdfast token create --role node` there, and add \
                      --token TOKEN here. For a cluster without certificates, write insecure = true in {}",
-                    self.file.display()
-                )));
+                        self.file.display()
+                    ),
+                ));
             }
             loaded => loaded?,
         };
         if config.tls.is_some() && self.token.is_some() {
-            return Err(failed(format!(
-                "{} names certificates in [tls], and the token is of a cluster that makes its own; take [tls] out, or leave \
+            return Err(refused(
+                Reason::NotSetUp,
+                format!(
+                    "{} names certificates in [tls], and the token is of a cluster that makes its own; take [tls] out, or leave \
                  out the token",
-                self.file.display()
-            )));
+                    self.file.display()
+                ),
+            ));
         }
         Ok(config)
     }

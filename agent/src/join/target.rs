@@ -1,7 +1,7 @@
 //! The cluster that this host is to join: whether the host is one of its nodes already, and otherwise a new node that it
 //! accepts. Writes only to the directory of the new node.
 
-use super::{directory::Staging, failed, settings::Settings};
+use super::{directory::Staging, failed, refused, settings::Settings};
 use cluster_core::{
     ids::{Incarnation, SessionId},
     text::{
@@ -11,7 +11,7 @@ use cluster_core::{
 };
 use holdfast_access::first_certificate;
 use holdfast_certificates::{credentials::tls_files, token::Token};
-use holdfast_cli::CliError;
+use holdfast_cli::{CliError, Reason};
 use holdfast_common::limits::CONNECT_TIMEOUT;
 use holdfast_config::{AgentConfig, join_settings::JoinSettings};
 use holdfast_node::{
@@ -183,9 +183,12 @@ async fn other_hosts(config: &AgentConfig) -> Result<Vec<String>, CliError> {
         expand(&config.join.seeds, if is_one_of_several { config.listen.grpc } else { listens }).await.to_ask;
     if others.is_empty() {
         let seeds = config.join.seeds.join(", ");
-        return Err(failed(format!(
-            "{seeds} is this host itself; run this on the host that is to join, and name one of the cluster"
-        )));
+        return Err(refused(
+            Reason::WrongHost,
+            format!(
+                "{seeds} is this host itself; run this on the host that is to join, and name one of the cluster"
+            ),
+        ));
     }
     Ok(others)
 }
@@ -226,16 +229,22 @@ async fn enrol(config: &AgentConfig, node: &StoredIdentity, token: &Token) -> Re
         Err(_) => {
             let causes = causes.lock().unwrap_or_else(PoisonError::into_inner);
             if causes.has(requests::NO_LEADER) || causes.has(requests::NO_LEADER_BECAUSE) {
-                return Err(failed(format!(
-                    "cluster {} has no leader, so it lets no host in, and nothing was changed. `holdfast status` on one of \
+                return Err(refused(
+                    Reason::WrongState,
+                    format!(
+                        "cluster {} has no leader, so it lets no host in, and nothing was changed. `holdfast status` on one of \
                      its hosts says why, and what to do",
-                    token.cluster
-                )));
+                        token.cluster
+                    ),
+                ));
             }
-            return Err(failed(format!(
-                "no agent of cluster {} lets this host in, so nothing was changed: {causes}",
-                token.cluster
-            )));
+            return Err(refused(
+                Reason::NotDone,
+                format!(
+                    "no agent of cluster {} lets this host in, so nothing was changed: {causes}",
+                    token.cluster
+                ),
+            ));
         }
     };
     credentials.save(&config.data_dir).map_err(failed)?;
@@ -243,20 +252,20 @@ async fn enrol(config: &AgentConfig, node: &StoredIdentity, token: &Token) -> Re
 }
 
 fn name_taken(why: &str) -> CliError {
-    failed(format!(
-        "{why}. For another name, add --name NAME here. A node is removed on a host of the cluster"
-    ))
+    refused(
+        Reason::Exists,
+        format!("{why}. For another name, add --name NAME here. A node is removed on a host of the cluster"),
+    )
 }
 
 /// Fails if other hosts couldn't reach the agent, or it couldn't listen.
 fn check_own_address(config: &AgentConfig) -> Result<(), CliError> {
     let (listen, file) = (&config.listen, config.file.clone().unwrap_or_default());
     if let Err(cause) = std::net::UdpSocket::bind((listen.grpc.ip(), 0)) {
-        return Err(failed(crate::error::AgentError::Listen {
-            key: "listen.grpc",
-            address: listen.grpc.to_string(),
-            cause,
-        }));
+        return Err(refused(
+            Reason::CannotStart,
+            crate::error::AgentError::Listen { key: "listen.grpc", address: listen.grpc.to_string(), cause },
+        ));
     }
     let listens_widely = !listen.grpc.ip().is_loopback();
     if listens_widely && !is_loopback(&listen.advertise)
@@ -265,11 +274,14 @@ fn check_own_address(config: &AgentConfig) -> Result<(), CliError> {
         return Ok(());
     }
     if listens_widely {
-        return Err(failed(format!(
-            "this agent would announce {}, where other hosts can't reach it; set listen.advertise to this host's address in {}",
-            listen.advertise,
-            file.display()
-        )));
+        return Err(refused(
+            Reason::NotSetUp,
+            format!(
+                "this agent would announce {}, where other hosts can't reach it; set listen.advertise to this host's address in {}",
+                listen.advertise,
+                file.display()
+            ),
+        ));
     }
     let fix = match (&config.join.token, &config.tls) {
         (Some(_), _) => "take listen.grpc out of",
@@ -278,11 +290,14 @@ fn check_own_address(config: &AgentConfig) -> Result<(), CliError> {
         }
         (None, _) => "set listen.grpc to this host's address in",
     };
-    Err(failed(format!(
-        "this agent would listen on {}, where other hosts can't reach it; {fix} {}",
-        listen.grpc,
-        file.display()
-    )))
+    Err(refused(
+        Reason::NotSetUp,
+        format!(
+            "this agent would listen on {}, where other hosts can't reach it; {fix} {}",
+            listen.grpc,
+            file.display()
+        ),
+    ))
 }
 
 /// Fails if the seed announces an address that this host can't reach.
@@ -295,9 +310,12 @@ async fn check_announced(peers: &Peers, seed: &str, theirs: &DiscoveryMessage) -
     let Ok(Some(failure)) = try_agent(address, peers, cluster, *node, CONNECT_TIMEOUT).await else {
         return Ok(());
     };
-    Err(failed(format!(
-        "{name} answers at {seed}, but announces {address}, which this host can't reach ({}). Set listen.advertise in the \
+    Err(refused(
+        Reason::NotSetUp,
+        format!(
+            "{name} answers at {seed}, but announces {address}, which this host can't reach ({}). Set listen.advertise in the \
          agent.toml of {name} to an address that all hosts reach, restart its agent, and run this again",
-        failure.cause
-    )))
+            failure.cause
+        ),
+    ))
 }

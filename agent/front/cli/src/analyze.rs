@@ -1,7 +1,11 @@
 //! The commands `holdfast analyze …`: analysis of files, without an agent.
 
-use super::{error::CliError, session::Session};
+use super::{
+    error::{CliError, failure},
+    session::Session,
+};
 use clap::Subcommand;
+use cluster_core::any_error::format_err;
 use holdfast_anomalies::analyze::{self as tables, DateOrder, Decimal, MAX_BYTES, TimeUnit};
 use holdfast_logs::{
     Rules,
@@ -77,7 +81,7 @@ pub async fn run(session: &Session, command: AnalyzeCommand) -> Result<u8, CliEr
             refuse_binary(&bytes, &file)?;
             let options = tables::Options { column, time_column, series, date_order, time_unit, decimal };
             let report = tables::analyze_with(&bytes, &options);
-            let report = report.map_err(|error| CliError::Failed(format!("{}: {error}", file.display())))?;
+            let report = report.map_err(|error| failure!(BadInput, "{}: {error}", file.display()))?;
             // A program that reads the JSON may not show the notes.
             for note in report.notes.iter().filter(|_| session.json()) {
                 eprintln!("holdfast: {}: {note}", file.display());
@@ -112,7 +116,7 @@ fn open(file: &Path) -> Result<Box<dyn Read>, CliError> {
     }
     let opened = File::open(file).map_err(|error| unreadable(file, &error))?;
     if opened.metadata().is_ok_and(|metadata| metadata.is_dir()) {
-        return Err(CliError::Failed(format!("{} is a directory; name a file", file.display())));
+        return Err(failure!(BadInput, "{} is a directory; name a file", file.display()));
     }
     Ok(Box::new(opened))
 }
@@ -137,16 +141,16 @@ fn refuse_binary(begin: &[u8], file: &Path) -> Result<(), CliError> {
     let tool = FORMATS.iter().find(|(magic, _)| begin.starts_with(magic)).map(|(_, tool)| tool);
     let cause = tool.map(|tool| format!("is compressed: use `{tool} {name} | holdfast analyze … -`"));
     let cause = cause.or_else(|| holdfast_logs::analyze::describe_binary(begin).map(str::to_owned));
-    cause.map_or(Ok(()), |cause| Err(CliError::Failed(format!("{name} {cause}"))))
+    cause.map_or(Ok(()), |cause| Err(failure!(BadInput, "{name} {cause}")))
 }
 
 fn unreadable(file: &Path, error: &std::io::Error) -> CliError {
-    CliError::Failed(format!("{} can't be read: {error}", file.display()))
+    CliError::Other(format_err!("{} can't be read: {error}", file.display()))
 }
 
 fn read_rules(own: Option<&Path>) -> Result<Rules, CliError> {
     let Some(file) = own else { return Ok(Rules::built_in()) };
     let text = holdfast_common::text_file::read(file).map_err(|error| unreadable(file, &error))?;
-    let wrong = |error: holdfast_logs::known::Error| CliError::Failed(format!("{}: {error}", file.display()));
+    let wrong = |error: holdfast_logs::known::Error| failure!(BadInput, "{}: {error}", file.display());
     Rules::parse_before_built_in(&text).map_err(wrong)
 }

@@ -1,6 +1,7 @@
 //! Asks before something that can't be taken back. A person answers at a terminal, and a script on standard input.
 
 use super::{error::CliError, piped_answer, text::clean};
+use cluster_core::any_error::format_err;
 use std::{
     io::{IsTerminal as _, stderr, stdin},
     os::fd::AsFd as _,
@@ -32,7 +33,7 @@ pub async fn ask(
         Ok(answer.inspect(|answer| eprintln!("{question}{}", clean(answer))))
     });
     let unreadable =
-        |error: &dyn std::error::Error| CliError::Failed(format!("no answer could be read: {error}"));
+        |error: &dyn std::error::Error| CliError::Other(format_err!("no answer could be read: {error}"));
     asked.await.map_err(|error| unreadable(&error))?.map_err(|error| unreadable(&error))
 }
 

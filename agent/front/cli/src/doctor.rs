@@ -7,6 +7,7 @@ use super::{
 };
 use crate::client::ClientError;
 use clap::Args;
+use cluster_core::any_error::Context as _;
 use holdfast_proto::v1::{ExamineNodeRequest, ExamineNodeResponse, NodeProbe, ProbeResult};
 use rustix::fs::{FlockOperation, flock};
 use std::{fs::File, io, path::Path, process::Command};
@@ -32,11 +33,7 @@ pub async fn run(session: &Session, args: DoctorArgs) -> Result<u8, CliError> {
         {
             eprintln!("holdfast: {error}");
             let examined = tokio::task::spawn_blocking(examine_host).await;
-            (
-                examined
-                    .map_err(|error| CliError::Failed(format!("this host can't be examined: {error}")))?,
-                true,
-            )
+            (examined.context("this host can't be examined")?, true)
         }
         Err(error) => return Err(error),
     };

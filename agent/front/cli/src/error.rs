@@ -1,7 +1,9 @@
 //! Errors of commands, and their exit codes. Each error is one sentence that says what to do.
 
 use crate::client::ClientError;
+use cluster_core::any_error::AnyError;
 use holdfast_config::{ConfigError, FileError};
+use serde::Serialize;
 
 pub const EXIT_FAILED: u8 = 1;
 pub const EXIT_NO_AGENT: u8 = 3;
@@ -37,9 +39,12 @@ pub enum CliError {
     /// The answer to a question was no.
     #[error("{0}")]
     Declined(String),
-    /// The command failed for another reason.
-    #[error("{0}")]
-    Failed(String),
+    /// The command itself has refused, or has found that its change didn't succeed.
+    #[error("{1}")]
+    Failed(Reason, String),
+    /// A failure on whose cause nobody acts, such as a file that can't be written.
+    #[error(transparent)]
+    Other(#[from] AnyError),
     /// A job that the command has waited for has failed, with this exit code if it had one.
     #[error("{message}")]
     JobFailed { message: String, exit_code: Option<i32> },
@@ -48,7 +53,42 @@ pub enum CliError {
     Output(#[from] std::io::Error),
 }
 
+/// Why a command has [failed](CliError::Failed). The words are a public interface, and docs/reference/api.md explains them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub enum Reason {
+    Exists,
+    BadInput,
+    NotSetUp,
+    WrongHost,
+    WrongState,
+    ConfirmationNeeded,
+    NoBackup,
+    CannotStart,
+    DataAtRisk,
+    Superseded,
+    Unfinished,
+    ContactLost,
+    NotDone,
+    PartlyDone,
+    NotHealthy,
+    Unconfirmed,
+    Killed,
+}
+
+/// A [`CliError::Failed`] with this reason, and a message as for `format!`.
+macro_rules! failure {
+    ($reason:ident, $($message:tt)+) => {
+        $crate::CliError::Failed($crate::Reason::$reason, format!($($message)+))
+    };
+}
+pub(crate) use failure;
+
 impl CliError {
+    pub fn other(error: impl Into<AnyError>) -> Self {
+        Self::Other(error.into())
+    }
+
     #[must_use]
     pub fn exit_code(&self) -> u8 {
         match self {

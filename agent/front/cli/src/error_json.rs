@@ -2,7 +2,7 @@
 
 use super::{
     client::ClientError,
-    error::{CliError, EXIT_NO_AGENT, EXIT_USAGE},
+    error::{CliError, EXIT_NO_AGENT, EXIT_USAGE, Reason},
     session,
 };
 use serde::Serialize;
@@ -16,11 +16,18 @@ struct Answer<'a> {
 #[derive(Serialize)]
 struct Failure<'a> {
     code: &'static str,
-    /// The agent's reason, as in the gRPC API.
-    reason: Option<&'a str>,
+    reason: Option<AnyReason<'a>>,
     message: String,
     /// For `--request-id`, if the change may have been made.
     request_id: Option<&'a str>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum AnyReason<'a> {
+    /// As in the gRPC API.
+    OfAgent(&'a str),
+    OfCommand(Reason),
 }
 
 /// Prints the error on standard error. With `json` also on standard output, unless that has an answer already.
@@ -57,8 +64,9 @@ fn render(error: &CliError) -> String {
         Some(ClientError::Unclear { cause, id }) => (Some(&**cause), Some(id.as_str())),
         cause => (cause, None),
     };
-    let reason = match cause {
-        Some(ClientError::Refused { word, .. }) => word.as_deref(),
+    let reason = match (error, cause) {
+        (_, Some(ClientError::Refused { word, .. })) => word.as_deref().map(AnyReason::OfAgent),
+        (CliError::Failed(reason, _), _) => Some(AnyReason::OfCommand(*reason)),
         _ => None,
     };
     let error = Failure { code: code(error), reason, message: message(error), request_id };
@@ -144,6 +152,19 @@ mod tests {
             assert_eq!(serde_json::from_str::<Value>(&render(&error)).unwrap(), wanted);
             assert_eq!((error.exit_code(), code(&CliError::TokenVariable(Box::new(error)))), (1, expected));
         }
+    }
+
+    #[test]
+    fn a_refusal_of_the_command_has_its_reason() {
+        let printed =
+            |error: CliError| serde_json::from_str::<Value>(&render(&error)).unwrap()["error"].take();
+        let refusal = printed(CliError::Failed(Reason::DataAtRisk, "no".to_owned()));
+        assert_eq!(
+            refusal,
+            json!({ "code": "failed", "reason": "DATA_AT_RISK", "message": "no", "request_id": null })
+        );
+        let other = printed(CliError::other(std::io::Error::other("no")));
+        assert_eq!(other, json!({ "code": "failed", "reason": null, "message": "no", "request_id": null }));
     }
 
     #[test]

@@ -1,6 +1,9 @@
 //! The command `holdfast export test`: whether a receiver takes records from this host. Needs no agent.
 
-use super::{error::CliError, session::Session};
+use super::{
+    error::{CliError, failure},
+    session::Session,
+};
 use clap::Subcommand;
 use holdfast_common::clock;
 use holdfast_config::AGENT_FILE;
@@ -26,11 +29,11 @@ pub async fn run(session: &Session, command: ExportCommand) -> Result<u8, CliErr
     let Some(export) = exports.iter().find(|export| export.name == name) else {
         let known: Vec<&str> = exports.iter().map(|export| export.name.as_str()).collect();
         let known = if known.is_empty() { "no exports".to_owned() } else { known.join(", ") };
-        return Err(CliError::Failed(format!("{} has no [export.{name}]; it has {known}", config.display())));
+        return Err(failure!(NotSetUp, "{} has no [export.{name}]; it has {known}", config.display()));
     };
     let target = export.target();
     let sent = sender::send_once(export, record(export)).await;
-    sent.map_err(|error| CliError::Failed(format!("{name}: {error}")))?;
+    sent.map_err(|error| failure!(NotDone, "{name}: {error}"))?;
     session.done(&format!("{name}: {target} took the test record"))?;
     Ok(0)
 }

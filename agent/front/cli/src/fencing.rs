@@ -2,7 +2,7 @@
 //! nodes there are, and which of them are certainly on.
 
 use super::{
-    error::{CliError, EXIT_FAILED},
+    error::{CliError, EXIT_FAILED, failure},
     node::all_nodes,
     session::Session,
     table::Table,
@@ -47,15 +47,19 @@ pub async fn run(session: &Session, command: FencingCommand) -> Result<u8, CliEr
     holdfast_config::use_secrets_of(&config)?;
     let file = config.display();
     let Some(device) = holdfast_config::fencing_in(&config)?.device else {
-        let what =
-            format!("{file} has no fencing.agent or fencing.command, so this host switches no other off");
-        return Err(CliError::Failed(what));
+        return Err(failure!(
+            NotSetUp,
+            "{file} has no fencing.agent or fencing.command, so this host switches no other off"
+        ));
     };
     let program = program_name(&device).to_owned();
     if let Some(unknown) = nodes.iter().find(|node| !covers(&device, node)) {
         let known: Vec<&str> = device.nodes.keys().map(String::as_str).collect();
-        let what = format!("{file} names no node {unknown} in [fencing.nodes]; it has {}", known.join(", "));
-        return Err(CliError::Failed(what));
+        return Err(failure!(
+            NotSetUp,
+            "{file} names no node {unknown} in [fencing.nodes]; it has {}",
+            known.join(", ")
+        ));
     }
     let listed = all_nodes(&session.for_agent(&config)).await;
     let nodes = match (nodes.is_empty(), device.nodes.is_empty()) {

@@ -1,8 +1,15 @@
 //! Lets a command fail if a stop that it waited for had to kill an instance, which may not have saved its state.
 
 use crate::{
-    backup::BackupCommand, client::CliClient, cluster::ClusterCommand, commands::ClientCommand,
-    error::CliError, node::NodeCommand, session::Session, text::or_dash, workload::WorkloadCommand,
+    backup::BackupCommand,
+    client::CliClient,
+    cluster::ClusterCommand,
+    commands::ClientCommand,
+    error::{CliError, failure},
+    node::NodeCommand,
+    session::Session,
+    text::or_dash,
+    workload::WorkloadCommand,
 };
 use cluster_core::text::catalogue::records;
 use futures::TryStreamExt as _;
@@ -78,10 +85,11 @@ pub async fn run_and_report(session: &Session, command: ClientCommand) -> Result
         return Ok(code);
     }
     let sentences: Vec<String> = found.iter().map(|event| or_dash(&event.summary)).collect();
-    Err(CliError::Failed(format!(
+    Err(failure!(
+        Killed,
         "{}. What it hadn't saved is lost; recovery.stop_timeout gives it more time",
         sentences.join("; ")
-    )))
+    ))
 }
 
 async fn events(client: &CliClient, request: WatchEventsRequest) -> Result<Vec<Event>, CliError> {

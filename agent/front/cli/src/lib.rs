@@ -45,8 +45,9 @@ mod top;
 mod workload;
 
 pub use args::{AgentArgs, DemoArgs, JoinArgs};
-pub use error::CliError;
+pub use error::{CliError, Reason};
 
+use cluster_core::any_error::format_err;
 use holdfast_json as json;
 
 use args::{Cli, Command};
@@ -178,12 +179,13 @@ fn dispatch(cli: Cli, entry: Entry) -> Result<ExitCode, CliError> {
 
 fn runtime() -> Result<tokio::runtime::Runtime, CliError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.map_err(|e| CliError::Failed(format!("can't create a runtime: {e}")))
+    runtime.map_err(|e| CliError::Other(format_err!("can't create a runtime: {e}")))
 }
 
 /// `holdfast agent --check`.
 fn check_start(config: AgentConfig, entry: Entry) -> Result<ExitCode, CliError> {
-    let AgentConfig { name, cluster, listen, .. } = (entry.check)(config).map_err(CliError::Failed)?;
+    let AgentConfig { name, cluster, listen, .. } =
+        (entry.check)(config).map_err(|why| CliError::Failed(Reason::CannotStart, why))?;
     let address = listen.advertise;
     session::print(&format!("The agent can start: node {name} of cluster {cluster}, at {address}.\n"))?;
     Ok(ExitCode::SUCCESS)

@@ -47,7 +47,7 @@ const SECTIONS: &[(&str, &[(&str, &str)])] = &[
 
 /// Makes `directory` if it doesn't exist.
 pub fn run(directory: &Path) -> Result<(), CliError> {
-    let failed = |path: &Path, error| CliError::Failed(StorageError::io("write", path, error).to_string());
+    let failed = |path: &Path, error| CliError::other(StorageError::io("write", path, error));
     fs::create_dir_all(directory).map_err(|error| failed(directory, error))?;
     for (name, page) in pages().map_err(|error| failed(directory, error))? {
         let path = directory.join(name);

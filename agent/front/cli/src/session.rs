@@ -11,6 +11,7 @@ use crate::{
     client::{CONNECT_LIMIT, CliClient, ClientError},
     json,
 };
+use cluster_core::any_error::format_err;
 use holdfast_certificates::{credentials::tls_files, token::Token};
 use holdfast_common::{TlsFiles, local_socket};
 use holdfast_config::{LocalAgent, with_port};
@@ -88,7 +89,7 @@ impl Session {
         {
             return Ok(client);
         }
-        let failed = |error: TlsError| CliError::Failed(error.to_string());
+        let failed = |error: TlsError| CliError::other(error);
         let tls = match &target.tls {
             Trust::Nothing => None,
             Trust::Files(files) => Some(Tls::load(files).map_err(failed)?),
@@ -155,7 +156,7 @@ impl Session {
         if !self.json() {
             return print(&text(report));
         }
-        let json = serde_json::to_string(report).map_err(|error| CliError::Failed(error.to_string()))?;
+        let json = serde_json::to_string(report).map_err(CliError::other)?;
         print(&format!("{json}\n"))
     }
 
@@ -199,7 +200,7 @@ pub async fn pages<T, F: Future<Output = Result<(Vec<T>, String), ClientError>>>
         }
         token = next;
     }
-    Err(CliError::Failed("the agent's list doesn't end; use another agent with --addr".into()))
+    Err(CliError::Other(format_err!("the agent's list doesn't end; use another agent with --addr")))
 }
 
 fn variable(name: &str) -> Option<String> {

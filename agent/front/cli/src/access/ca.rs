@@ -1,10 +1,11 @@
 //! The commands `holdfast ca`: the authority that signs the cluster's certificates.
 
 use crate::{
-    error::CliError,
+    error::{CliError, failure},
     session::{Session, print},
 };
 use clap::{Args, Subcommand};
+use cluster_core::any_error::Context as _;
 use holdfast_certificates::{authority::Authority, credentials};
 use holdfast_common::{clock, files, lock::DirLock};
 use holdfast_config::{duration::milliseconds, local_agent, names::check_name, passphrase_in};
@@ -49,8 +50,10 @@ pub async fn run(session: &Session, command: CaCommand) -> Result<u8, CliError> 
         CaCommand::Show => {
             let access = session.connect().await?.get_access(GetAccessRequest {}).await?;
             if access.authorities.is_empty() {
-                let what = "this cluster has no authority of its own; its certificates are made elsewhere";
-                return Err(CliError::Failed(what.into()));
+                return Err(failure!(
+                    NotSetUp,
+                    "this cluster has no authority of its own; its certificates are made elsewhere"
+                ));
             }
             print(&access.authorities.iter().map(|a| a.certificate.as_str()).collect::<String>())?;
         }
@@ -82,28 +85,26 @@ fn init(session: &Session, args: &InitArgs) -> Result<(), CliError> {
     }
     let local = local_agent(&file)?.unwrap_or_default();
     if local.tls.is_some() {
-        return Err(CliError::Failed(format!(
+        return Err(failure!(
+            NotSetUp,
             "{} names certificates of another authority in [tls]; take them out first, if this is a new cluster",
             file.display()
-        )));
+        ));
     }
     if local.joins {
-        return Err(CliError::Failed(format!(
+        return Err(failure!(
+            NotSetUp,
             "{} says that this host joins a cluster, so it would never found one. To join, run `holdfast join HOST --token \
              TOKEN`. If this is the first host, take [join] out of the file",
             file.display()
-        )));
+        ));
     }
     let data_dir = args.data_dir.clone().or(local.data_dir).unwrap_or_else(|| DEFAULT_DATA_DIR.into());
     let cluster = args.cluster.clone().or(local.cluster).or_else(|| cluster_of(&data_dir));
     let cluster = cluster.unwrap_or_else(|| "default".into());
     check_name(&cluster).map_err(|why| CliError::Usage(format!("--cluster: {why}")))?;
-    let passphrase = local
-        .passphrase_file
-        .as_deref()
-        .map(passphrase_in)
-        .transpose()
-        .map_err(|why| CliError::Failed(why.to_string()))?;
+    let passphrase =
+        local.passphrase_file.as_deref().map(passphrase_in).transpose().map_err(CliError::other)?;
     let authority = make(&data_dir, &cluster, passphrase.as_deref())?;
     let id = &authority.id;
     let text = format!(
@@ -125,39 +126,40 @@ pub fn cluster_of(data_dir: &Path) -> Option<String> {
 }
 
 fn make(data_dir: &Path, cluster: &str, passphrase: Option<&str>) -> Result<Authority, CliError> {
-    let failed = |error: String| CliError::Failed(error);
     let dir = data_dir.join(credentials::DIR);
     let key = dir.join(credentials::AUTHORITY);
     if key.exists() || dir.join("node.pem").exists() {
-        return Err(failed(format!(
+        return Err(failure!(
+            Exists,
             "this host has certificates already, in {}; `holdfast token create --role node` lets other hosts join its \
              cluster, and `holdfast ca replace` makes a new authority for a running one",
             dir.display()
-        )));
+        ));
     }
     if data_dir.join("contacts.json").exists() {
-        return Err(failed(format!(
+        return Err(failure!(
+            WrongState,
             "{} belongs to a cluster with several nodes, and an authority is for new clusters",
             data_dir.display()
-        )));
+        ));
     }
     if let Some(other) = cluster_of(data_dir).filter(|other| other != cluster) {
-        return Err(failed(format!(
+        return Err(failure!(
+            WrongState,
             "this host's node belongs to cluster {other}, not to {cluster}. To keep it, stop the agent, and run `holdfast \
              ca init --cluster {other}`. To begin anew, stop its workloads and the agent, and first run `mv {0} {0}.old`",
             data_dir.display()
-        )));
+        ));
     }
-    std::fs::create_dir_all(data_dir)
-        .map_err(|error| failed(format!("can't create {}: {error}", data_dir.display())))?;
+    std::fs::create_dir_all(data_dir).with_context(|| format!("can't create {}", data_dir.display()))?;
     // The agent would go on without the authority.
-    let _lock = DirLock::take(data_dir)
-        .map_err(|_| failed("this host's agent runs; stop it first (`systemctl stop holdfast`)".into()))?;
-    files::create_dir(&dir).map_err(|error| failed(error.to_string()))?;
-    let authority = Authority::generate(cluster, clock::wall()).map_err(|error| failed(error.to_string()))?;
-    files::replace(&dir.join(credentials::CLUSTER), &[cluster.as_bytes()])
-        .map_err(|error| failed(error.to_string()))?;
-    authority.save(&key, passphrase).map_err(|error| failed(error.to_string()))?;
+    let _lock = DirLock::take(data_dir).map_err(|_| {
+        failure!(WrongState, "this host's agent runs; stop it first (`systemctl stop holdfast`)")
+    })?;
+    files::create_dir(&dir).map_err(CliError::other)?;
+    let authority = Authority::generate(cluster, clock::wall()).map_err(CliError::other)?;
+    files::replace(&dir.join(credentials::CLUSTER), &[cluster.as_bytes()]).map_err(CliError::other)?;
+    authority.save(&key, passphrase).map_err(CliError::other)?;
     Ok(authority)
 }
 

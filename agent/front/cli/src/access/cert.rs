@@ -1,8 +1,13 @@
 //! The commands `holdfast cert`: certificates for people and programs. Private keys are made here and never sent.
 
 use super::token::{TokenRole, with_key};
-use crate::{client::CliClient, error::CliError, session::Session};
+use crate::{
+    client::CliClient,
+    error::{CliError, failure},
+    session::Session,
+};
 use clap::{Args, Subcommand};
+use cluster_core::any_error::format_err;
 use holdfast_certificates::{
     authority::new_key,
     credentials::{is_issued_by_any, is_old as is_old_at, renews},
@@ -113,9 +118,9 @@ async fn issue(session: &Session, args: IssueArgs) -> Result<(), CliError> {
         return Err(CliError::Usage("ca.pem is the authority's file; choose another name".into()));
     }
     if let Some(taken) = [&files.cert, &files.key].into_iter().find(|path| path.exists()) {
-        return Err(CliError::Failed(format!("{} exists already; choose another --dir", taken.display())));
+        return Err(failure!(Exists, "{} exists already; choose another --dir", taken.display()));
     }
-    let (key, public_key) = new_key().map_err(|error| CliError::Failed(error.to_string()))?;
+    let (key, public_key) = new_key().map_err(CliError::other)?;
     let request = IssueCertificateRequest {
         request_id: crate::client::request_ids::next(),
         name: name.clone(),
@@ -151,7 +156,7 @@ fn quoted(path: &str) -> String {
 
 /// Replaces the files by a new certificate.
 pub async fn renew(client: &CliClient, files: &TlsFiles) -> Result<(), CliError> {
-    let (key, public_key) = new_key().map_err(|error| CliError::Failed(error.to_string()))?;
+    let (key, public_key) = new_key().map_err(CliError::other)?;
     let made = client.renew_certificate(RenewCertificateRequest { public_key }).await?;
     save(files, &key, &made.certificate, &made.authorities)
 }
@@ -180,7 +185,7 @@ fn save(files: &TlsFiles, key: &str, certificate: &str, authorities: &str) -> Re
 /// Writes a file. If it exists, it keeps its owner and its permissions, as other programs may read it, and a link still
 /// leads to it.
 fn write(path: &Path, text: &str) -> Result<(), CliError> {
-    let failed = |error: String| CliError::Failed(format!("{}: {error}", path.display()));
+    let failed = |error: String| CliError::Other(format_err!("{}: {error}", path.display()));
     let target = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let before = std::fs::metadata(&target).ok();
     files::replace(&target, &[text.as_bytes()]).map_err(|error| failed(error.to_string()))?;

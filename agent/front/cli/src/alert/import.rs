@@ -7,6 +7,7 @@ use crate::{
     session::{Session, print},
     text::{clean, count},
 };
+use cluster_core::any_error::format_err;
 use holdfast_config::alertmanager::{Note, Secrets, translate};
 use serde::Serialize;
 use std::{
@@ -49,7 +50,7 @@ pub fn run(session: &Session, file: &Path, out: Option<&Path>) -> Result<u8, Cli
     }
     if let Some(out) = out {
         let failed = |error: io::Error| {
-            CliError::Failed(format!("{}: {error}; choose another file with --out", out.display()))
+            CliError::Other(format_err!("{}: {error}; choose another file with --out", out.display()))
         };
         write_private(out, translation.text.as_bytes()).map_err(failed)?;
     }

@@ -8,7 +8,7 @@ mod silence;
 use super::{
     action::{IfExists, with_note},
     client::CliClient,
-    error::CliError,
+    error::{CliError, failure},
     input_files,
     session::{Session, pages},
     table::{Cell, Table},
@@ -130,12 +130,12 @@ pub async fn run(session: &Session, command: AlertCommand) -> Result<u8, CliErro
                 })?;
             }
             if !answer.delivered {
-                let what = format!(
+                return Err(failure!(
+                    NotDone,
                     "{channel} didn't accept the test from {}: {}",
                     or_dash(&answer.by),
                     or_dash(&answer.detail)
-                );
-                return Err(CliError::Failed(what));
+                ));
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::{
     client::CliClient,
-    error::CliError,
+    error::{CliError, failure},
     interruption,
     session::Session,
     table::Table,
@@ -119,7 +119,9 @@ async fn wait(
     loop {
         let name = or_dash(&workload.name);
         match of(&workload).filter(|_| !workload.stopped && !workload.deleted) {
-            None => return Err(CliError::Failed(format!("{name} was stopped, or has no archive any more"))),
+            None => {
+                return Err(failure!(Superseded, "{name} was stopped, or has no archive any more"));
+            }
             Some(archive) if !is_open(archive) => return Ok(archive.clone()),
             Some(_) => tokio::time::sleep(super::POLL).await,
         }
@@ -131,7 +133,7 @@ pub async fn await_backup(client: &CliClient, ordered: Workload) -> Result<Backu
     let name = or_dash(&ordered.name);
     let archive = wait(client, ordered, |archive| archive.backup_ordered).await?;
     match archive.backup_error {
-        Some(why) => Err(CliError::Failed(format!("{name} has no new base backup: {}", or_dash(&why)))),
+        Some(why) => Err(failure!(NotDone, "{name} has no new base backup: {}", or_dash(&why))),
         None => Ok(archive.newest.unwrap_or_default()),
     }
 }
@@ -151,10 +153,11 @@ pub async fn test(session: &Session, client: &CliClient, name: String) -> Result
     let (name, archive) = (or_dash(&name), wait(client, ordered, |archive| archive.test_ordered).await?);
     if let Some(test) = archive.failed_test {
         let why = or_dash(&test.error.unwrap_or_default());
-        return Err(CliError::Failed(format!(
+        return Err(failure!(
+            NotDone,
             "the test restore of {name} has failed on {}: {why}",
             or_dash(&test.node)
-        )));
+        ));
     }
     session.answer(&archive.last_passed_test.unwrap_or_default(), |test| {
         format!(

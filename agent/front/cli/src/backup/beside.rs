@@ -2,7 +2,7 @@
 
 use crate::{
     client::CliClient,
-    error::CliError,
+    error::{CliError, failure},
     interruption,
     session::Session,
     text::{absolute, millis, or_dash},
@@ -28,7 +28,7 @@ pub async fn restore(
 ) -> Result<(), CliError> {
     let all = client.list_workloads(ListWorkloadsRequest::default()).await?.workloads;
     if all.iter().any(|workload| workload.name == name) {
-        return Err(CliError::Failed(format!("the workload {} exists; choose another name", or_dash(name))));
+        return Err(failure!(Exists, "the workload {} exists; choose another name", or_dash(name)));
     }
     let ports = all
         .iter()
@@ -59,10 +59,11 @@ pub async fn restore(
                 workload.placement.iter().map(|unplaced| format!("{}: {}", unplaced.node, unplaced.reason));
             let problems: Vec<String> =
                 database.problems.last().cloned().into_iter().chain(reasons).collect();
-            return Err(CliError::Failed(format!(
+            return Err(failure!(
+                NotDone,
                 "{}. It is tried again until you run `holdfast workload delete {shown}`",
                 or_dash(&problems.join("; "))
-            )));
+            ));
         }
         tokio::time::sleep(super::POLL).await;
     };
@@ -98,22 +99,24 @@ fn copy_of(
     let spec = source.spec.clone().unwrap_or_default();
     let database = spec.postgresql.unwrap_or_default();
     let Some((archive, state)) = database.archive.as_ref().zip(super::archive::of(source)) else {
-        return Err(CliError::Failed(format!(
+        return Err(failure!(
+            NotSetUp,
             "--as needs a continuous backup, and {shown} has no section postgresql.archive"
-        )));
+        ));
     };
     if let Some(at) = at.filter(|at| millis(at) > now_ms) {
-        return Err(CliError::Failed(format!("{} is in the future; check the time zone", absolute(&at))));
+        return Err(failure!(BadInput, "{} is in the future; check the time zone", absolute(&at)));
     }
     let ms = |time: Option<Timestamp>| time.as_ref().map(millis);
     let span = state.spans.iter().rfind(|span| {
         at.is_none() || (ms(span.from) <= ms(at) && (span.to.is_none() || ms(at) <= ms(span.to)))
     });
     let Some(span) = span else {
-        return Err(CliError::Failed(format!(
+        return Err(failure!(
+            NoBackup,
             "the archive of {shown} doesn't cover {}; see `holdfast backup list {shown}`",
             at.as_ref().map_or("any time".to_owned(), absolute)
-        )));
+        ));
     };
     // Right after an upgrade or its rollback, the newest span is still that of the other version.
     let is_present = at.is_none() && source.database.as_ref().is_some_and(|state| state.primary.is_some());

@@ -3,7 +3,7 @@
 use super::archive;
 use crate::{
     client::CliClient,
-    error::CliError,
+    error::{CliError, failure},
     interruption,
     session::Session,
     text::or_dash,
@@ -42,16 +42,17 @@ pub async fn finish(
     let done = wait(client, &ordered.name, |now| now.restoring_on.is_none() || now.restore_id != id).await?;
     let now = done.database.clone().unwrap_or_default();
     if now.restore_id.is_some() && now.restore_id != id {
-        return Err(CliError::Failed(format!("another restore of {name} has taken the place of this one")));
+        return Err(failure!(Superseded, "another restore of {name} has taken the place of this one"));
     }
     if let Some(why) = now.restore_error {
-        return Err(CliError::Failed(format!("{name} wasn't restored, and is unchanged: {}", or_dash(&why))));
+        return Err(failure!(NotDone, "{name} wasn't restored, and is unchanged: {}", or_dash(&why)));
     }
     // Restored data always gets a new primary.
     if done.deleted || ordered.database.as_ref().is_some_and(|before| now.generation <= before.generation) {
-        return Err(CliError::Failed(format!(
+        return Err(failure!(
+            Superseded,
             "{name} wasn't restored: another command has ended the restore; see `holdfast events`"
-        )));
+        ));
     }
     let findings = if source == Source::Archive { archive::restored(&done) } else { String::new() };
     let rest = format!(

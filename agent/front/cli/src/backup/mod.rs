@@ -9,7 +9,7 @@ mod restore;
 
 use super::{
     action::IfExists,
-    error::CliError,
+    error::{CliError, failure},
     session::Session,
     table::{Cell, Table},
     text::{NOTHING, RenderContext, Tone, absolute_and_ago, or_dash},
@@ -164,9 +164,7 @@ async fn list(session: &Session, client: &CliClient, name: String, index: u32) -
     let Some(found) = archive::of(&workload) else {
         return session.answer_list("backups", &listed, |backups| table(backups, session.view));
     };
-    let parsed = |json: String| {
-        serde_json::from_str::<serde_json::Value>(&json).map_err(|error| CliError::Failed(error.to_string()))
-    };
+    let parsed = |json: String| serde_json::from_str::<serde_json::Value>(&json).map_err(CliError::other);
     let mut both = parsed(json::list("backups", &listed))?;
     both["spans"] = parsed(json::list("spans", &found.spans))?["spans"].take();
     session.report(&both, |_| {
@@ -180,7 +178,7 @@ async fn list(session: &Session, client: &CliClient, name: String, index: u32) -
 async fn wait(client: &CliClient, mut workload: Workload, index: u32) -> Result<Backup, CliError> {
     loop {
         let name = or_dash(&workload.name);
-        let failed = |why: &str| CliError::Failed(format!("{name} has no new snapshot: {why}"));
+        let failed = |why: &str| failure!(NotDone, "{name} has no new snapshot: {why}");
         let is_database = workload.database.is_some();
         let Some(instance) =
             workload.instances.iter().find(|instance| is_database || instance.index == index)

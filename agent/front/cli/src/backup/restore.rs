@@ -8,7 +8,7 @@ use super::{
 use crate::{
     client::CliClient,
     confirm,
-    error::CliError,
+    error::{CliError, failure},
     session::Session,
     text::{absolute, or_dash},
     workload::{progress, state, transfers::Reporter},
@@ -114,9 +114,10 @@ async fn restore_archive(
 ) -> Result<(), CliError> {
     let name = or_dash(&workload.name);
     if archive::of(workload).is_none() {
-        return Err(CliError::Failed(format!(
+        return Err(failure!(
+            NotSetUp,
             "{name} has no continuous backup: its file has no section postgresql.archive"
-        )));
+        ));
     }
     let now = jiff::Timestamp::from_millisecond(session.view.now_ms).unwrap_or_default();
     let text = args.at.as_deref().unwrap_or("latest");

@@ -5,7 +5,7 @@ mod profile;
 use crate::{
     client::CliClient,
     confirm,
-    error::CliError,
+    error::{CliError, failure},
     interruption,
     session::Session,
     text::or_dash,
@@ -96,10 +96,11 @@ async fn stop(session: &Session, client: &CliClient) -> Result<(), CliError> {
         }
     }
     if !problems.is_empty() {
-        return Err(CliError::Failed(format!(
+        return Err(failure!(
+            PartlyDone,
             "the reachable hosts have stopped their workloads, but {}",
             problems.join("; ")
-        )));
+        ));
     }
     session.acted(
         action,
@@ -112,7 +113,7 @@ async fn wait_until_stopped(client: &CliClient) -> Result<(), CliError> {
     let mut progressed_at = Instant::now();
     loop {
         let Some(stop) = current_status(client).await?.stop else {
-            return Err(CliError::Failed("the cluster was started again meanwhile".into()));
+            return Err(failure!(Superseded, "the cluster was started again meanwhile"));
         };
         if stop.remaining.is_empty() {
             return Ok(());
@@ -123,10 +124,11 @@ async fn wait_until_stopped(client: &CliClient) -> Result<(), CliError> {
             eprintln!("Still running: {}", names(&remaining));
         }
         if progressed_at.elapsed() > STOP_GRACE + Duration::from_millis(stop.stop_timeout_ms) {
-            return Err(CliError::Failed(format!(
+            return Err(failure!(
+                Unfinished,
                 "{} may still be running, and the stop continues; see `holdfast status`",
                 names(&remaining)
-            )));
+            ));
         }
         tokio::time::sleep(POLL).await;
     }
@@ -148,10 +150,11 @@ async fn start(session: &Session, client: &CliClient) -> Result<(), CliError> {
         }
     }
     if !problems.is_empty() {
-        return Err(CliError::Failed(format!(
+        return Err(failure!(
+            NotHealthy,
             "the cluster is started, but not all services are healthy:\n{}",
             problems.join("\n")
-        )));
+        ));
     }
     session.acted(action, "The cluster is started.")
 }
@@ -195,7 +198,9 @@ async fn current_status(client: &CliClient) -> Result<GetStatusResponse, CliErro
         match client.get_status(GetStatusRequest {}).await {
             Ok(status) if status.consistent => return Ok(status),
             Ok(_) if has_time => {}
-            Ok(_) => return Err(CliError::Failed("the cluster has no leader; see `holdfast status`".into())),
+            Ok(_) => {
+                return Err(failure!(WrongState, "the cluster has no leader; see `holdfast status`"));
+            }
             Err(error) if has_time && error.is_without_answer() => {}
             Err(error) => return Err(error.into()),
         }

@@ -1,7 +1,13 @@
 //! `holdfast cluster profile`: shows the timing profile, or orders a change and follows it.
 
 use super::{POLL, names};
-use crate::{client::CliClient, error::CliError, interruption, session::Session, text::or_dash};
+use crate::{
+    client::CliClient,
+    error::{CliError, Reason, failure},
+    interruption,
+    session::Session,
+    text::or_dash,
+};
 use cluster_core::time::span;
 use holdfast_proto::v1::{
     GetProfileRequest, GetProfileResponse, ProfileChange, ProfileStage, SetProfileRequest,
@@ -37,7 +43,7 @@ pub async fn change(session: &Session, client: &CliClient, target: &str) -> Resu
         return session.changed(&state, action, describe);
     }
     let reason = state.refusal.as_deref().unwrap_or("another profile was ordered meanwhile");
-    Err(CliError::Failed(or_dash(reason)))
+    Err(CliError::Failed(Reason::NotDone, or_dash(reason)))
 }
 
 /// Waits until no change to `target` is in progress.
@@ -65,7 +71,7 @@ async fn wait_for_end(client: &CliClient, target: &str) -> Result<GetProfileResp
             Err(error) => error.to_string(),
         };
         if progressed_at.elapsed() > PROGRESS_WITHIN {
-            return Err(CliError::Failed(format!("{obstacle}. {CONTINUES}")));
+            return Err(failure!(Unfinished, "{obstacle}. {CONTINUES}"));
         }
         tokio::time::sleep(POLL).await;
     }

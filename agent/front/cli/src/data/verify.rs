@@ -1,6 +1,12 @@
 //! `holdfast data verify`: compares the copies of a volume, and replaces those that the majority shows to be damaged.
 
-use crate::{client::CliClient, error::CliError, session::Session, text::or_dash, workload::database};
+use crate::{
+    client::CliClient,
+    error::{CliError, failure},
+    session::Session,
+    text::or_dash,
+    workload::database,
+};
 use holdfast_proto::v1::{
     Database, DatabaseServer, RebuildStandbyRequest, ServerRole, VerifyDataRequest, Volume, Workload,
 };
@@ -40,8 +46,9 @@ async fn compare(client: &CliClient, name: &str) -> Result<Workload, CliError> {
             Some(verification) if verification.percent < 100 => tokio::time::sleep(POLL).await,
             // A primary that turns out to be damaged gives up its role at once.
             None if volume.damaged_nodes.is_empty() => {
-                return Err(CliError::Failed(
-                    "the primary has changed during the comparison; run it again".to_owned(),
+                return Err(failure!(
+                    Superseded,
+                    "the primary has changed during the comparison; run it again"
                 ));
             }
             Some(_) | None => return Ok(workload),

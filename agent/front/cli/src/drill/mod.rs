@@ -12,6 +12,7 @@ use super::{
 };
 use crate::client::{CliClient, ClientError};
 use clap::Args;
+use cluster_core::any_error::format_err;
 use holdfast_config::duration::milliseconds;
 use holdfast_proto::v1::{
     Drill, DrillState, DrilledInstance, EndDrillRequest, FaultKind, GetDrillRequest, GetStatusRequest,
@@ -65,7 +66,7 @@ pub async fn run(session: &Session, args: DrillArgs) -> Result<u8, CliError> {
     }
     // From here on, Ctrl-C undoes the drill.
     let handle =
-        |kind| signal(kind).map_err(|error| CliError::Failed(format!("can't handle signals: {error}")));
+        |kind| signal(kind).map_err(|error| CliError::Other(format_err!("can't handle signals: {error}")));
     let (mut interrupt, mut terminate) = (handle(SignalKind::interrupt())?, handle(SignalKind::terminate())?);
     let request = StartDrillRequest { faults, duration_ms, force: args.force };
     let started = client.start_drill(request).await.map_err(with_file)?;

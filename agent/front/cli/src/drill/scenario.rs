@@ -7,6 +7,7 @@ use crate::{
     table::{Cell, Table},
     text::{NOTHING, RenderContext, Tone, clean, or_dash, span},
 };
+use cluster_core::any_error::Context as _;
 use holdfast_config::{FileError, scenario};
 use holdfast_proto::v1::{Fault, Interruption, SimulateResponse};
 use std::path::Path;
@@ -18,7 +19,7 @@ const EXPLAINED: usize = 5;
 pub async fn faults(file: &Path) -> Result<Vec<Fault>, CliError> {
     let path = file.to_owned();
     let text = tokio::task::spawn_blocking(move || input_files::read(&path)).await;
-    let text = text.map_err(|error| CliError::Failed(format!("the file can't be read: {error}")))??;
+    let text = text.context("the file can't be read")??;
     Ok(scenario::faults(&file.display().to_string(), &text)?)
 }
 

@@ -3,7 +3,7 @@
 use super::{all, departure::Departure, get, majority, successors::Successors, unsaved, workload_names};
 use crate::{
     client::{CliClient, ClientError},
-    error::CliError,
+    error::{CliError, Reason, failure},
     session::Session,
     text::{or_dash, span},
     workload,
@@ -104,10 +104,10 @@ pub async fn drain(
     // The workloads of a node that gets no commands run until its lease has expired.
     while node.scheduling() != Scheduling::Drained || node.safe_to_start_in_ms > 0 {
         if !matches!(node.scheduling(), Scheduling::Draining | Scheduling::Drained) {
-            let what = format!(
+            return Err(failure!(
+                Superseded,
                 "{name} is no longer draining: it was undrained, or it left; see holdfast node show {name}"
-            );
-            return Err(CliError::Failed(what));
+            ));
         }
         if node.workloads.iter().any(|name| jobs.contains(name))
             || (began.elapsed() > LIMIT && waits_for_copy(client, &node).await)
@@ -116,12 +116,12 @@ pub async fn drain(
             began = Instant::now();
         }
         if began.elapsed() > LIMIT {
-            let what = format!(
+            return Err(failure!(
+                Unfinished,
                 "{name} is still draining after {}: {} can't be moved; add capacity elsewhere, the drain continues",
                 span(LIMIT.as_secs() * 1_000),
                 workload_names(&node.workloads)
-            );
-            return Err(CliError::Failed(what));
+            ));
         }
         if node.workloads.len() != shown_workloads && !session.json() {
             shown_workloads = node.workloads.len();
@@ -143,10 +143,10 @@ pub async fn drain(
                 && let Ok(workloads) = workload::all(client).await
                 && let Some(what) = unsaved::keeps_draining(&workloads, &node.name)
             {
-                return Err(CliError::Failed(what));
+                return Err(CliError::Failed(Reason::DataAtRisk, what));
             }
             if remaining.all_stay(&node) {
-                return Err(CliError::Failed(remaining.advice(&name)));
+                return Err(CliError::Failed(Reason::NotDone, remaining.advice(&name)));
             }
         }
         tokio::time::sleep(POLL).await;

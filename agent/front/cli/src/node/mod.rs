@@ -11,7 +11,7 @@ mod unsaved;
 use super::{
     action::IfExists,
     confirm::{has_terminal, yes_or_no},
-    error::CliError,
+    error::{CliError, failure},
     session::{Session, pages},
     table::{Cell, Table, field_lines},
     text::{RenderContext, Tone, absolute_and_ago, ago, or_dash, span, word},
@@ -19,6 +19,7 @@ use super::{
 };
 use crate::client::CliClient;
 use clap::Subcommand;
+use cluster_core::any_error::format_err;
 use holdfast_proto::v1::{
     AgentState, ConfirmNodeOffRequest, GetNodeRequest, GetStatusRequest, ListNodesRequest, Node, NodeState,
     PlanAction, RemoveNodeRequest, Role, Scheduling, UndrainNodeRequest,
@@ -192,11 +193,12 @@ async fn confirm_off(session: &Session, client: &CliClient, node: &str, yes: boo
     let found = get(client, node).await?;
     let name = or_dash(&found.name);
     if found.state() != NodeState::Dead {
-        return Err(CliError::Failed(format!(
+        return Err(failure!(
+            WrongState,
             "{name} is {}, and only the host of a dead node can be confirmed off. A lost node is declared dead within \
              seconds. To take down a node that works, use `holdfast node drain {name}`",
             state_word(&found)
-        )));
+        ));
     }
     if !yes {
         eprintln!(
@@ -208,9 +210,10 @@ async fn confirm_off(session: &Session, client: &CliClient, node: &str, yes: boo
             Some(true) => {}
             Some(false) => return Err(CliError::Declined(format!("{name} was not confirmed off"))),
             None => {
-                let what =
-                    format!("nobody can be asked whether {name} is off; add --yes once you have made sure");
-                return Err(CliError::Failed(what));
+                return Err(failure!(
+                    ConfirmationNeeded,
+                    "nobody can be asked whether {name} is off; add --yes once you have made sure"
+                ));
             }
         }
     }
@@ -226,7 +229,7 @@ async fn confirm_off(session: &Session, client: &CliClient, node: &str, yes: boo
 pub async fn get(client: &CliClient, node: &str) -> Result<Node, CliError> {
     let answer = client.get_node(GetNodeRequest { node: node.to_owned() }).await?;
     answer.node.ok_or_else(|| {
-        CliError::Failed(format!(
+        CliError::Other(format_err!(
             "the answer of {} contains no node; update the agent",
             or_dash(client.address())
         ))

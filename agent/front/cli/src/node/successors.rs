@@ -3,7 +3,7 @@
 use super::drain::{LIMIT, POLL};
 use crate::{
     client::CliClient,
-    error::CliError,
+    error::{CliError, failure},
     error_json,
     text::{or_dash, span},
     workload::{self, arrival::has_routed_address},
@@ -45,9 +45,10 @@ impl Successors {
             if self.await_start(client, name, first_arrival).await? != Start::Deleted
                 && let Some(why) = workload::arrival::wait(client, name).await?
             {
-                return Err(CliError::Failed(format!(
+                return Err(failure!(
+                    NotHealthy,
                     "{why} {node} is drained; to let the service return there: holdfast node undrain {node}"
-                )));
+                ));
             }
         }
         Ok(())

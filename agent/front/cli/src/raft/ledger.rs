@@ -12,7 +12,7 @@ use crate::{
     text::{RenderContext, Tone, count, or_dash, span},
 };
 use clap::{Args, Subcommand};
-use cluster_core::ledger::Secret;
+use cluster_core::{any_error::Context as _, ledger::Secret};
 use holdfast_backup::Snapshot;
 use holdfast_common::{size::size, store::is_store};
 use holdfast_config::duration::milliseconds;
@@ -285,7 +285,7 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, CliError> + Send + 'static,
 ) -> Result<T, CliError> {
     let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|error| CliError::Failed(format!("the ledger can't be read: {error}")))?
+    done.context("the ledger can't be read")?
 }
 
 async fn schedule(session: &Session, args: ScheduleArgs) -> Result<(), CliError> {

@@ -1,10 +1,11 @@
 //! Reads and writes files with a saved ledger, and reads the regular backups of a ledger from their store.
 
 use crate::{
-    error::CliError,
+    error::{CliError, failure},
     text::{RenderContext, absolute_and_ago, count, or_dash},
 };
 use cluster_core::{
+    any_error::{Context as _, format_err},
     ids::ClusterId,
     ledger::{BackupSpec, Secret},
 };
@@ -50,7 +51,7 @@ impl Summary {
     /// # Errors
     /// The file, which messages call `name`, is no saved ledger that this program can read.
     pub fn of(file: &[u8], name: &str) -> Result<Self, CliError> {
-        let saved = decode(file).map_err(|error| CliError::Failed(format!("can't use {name}: {error}")))?;
+        let saved = decode(file).map_err(|error| failure!(BadInput, "can't use {name}: {error}"))?;
         let SavedLedger { saved_at, version, ledger } = saved;
         let at = timestamp(saved_at.0);
         Ok(Self {
@@ -88,7 +89,7 @@ impl Summary {
 
 /// Reads the file, or standard input.
 pub fn read(path: &Path) -> Result<Vec<u8>, CliError> {
-    let failed = |error: io::Error| CliError::Failed(format!("can't read {}: {error}", path.display()));
+    let failed = |error: io::Error| CliError::Other(format_err!("can't read {}: {error}", path.display()));
     if path != Path::new(STANDARD) {
         return fs::read(path).map_err(failed);
     }
@@ -100,14 +101,15 @@ pub fn read(path: &Path) -> Result<Vec<u8>, CliError> {
 /// Checks that nothing else is lost if a ledger is saved to this path.
 pub fn check_replaceable(path: &Path, force: bool) -> Result<(), CliError> {
     let shown = path.display();
-    let failed = |error: io::Error| CliError::Failed(format!("can't read {shown}: {error}"));
+    let failed = |error: io::Error| CliError::Other(format_err!("can't read {shown}: {error}"));
     match fs::metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(failed(error)),
         Ok(about) if !about.is_file() => {
-            let what =
-                format!("{shown} is no regular file; name a file, or write {STANDARD} for standard output");
-            return Err(CliError::Failed(what));
+            return Err(failure!(
+                BadInput,
+                "{shown} is no regular file; name a file, or write {STANDARD} for standard output"
+            ));
         }
         Ok(_) if force => return Ok(()),
         Ok(_) => {}
@@ -117,14 +119,15 @@ pub fn check_replaceable(path: &Path, force: bool) -> Result<(), CliError> {
     if is_saved_ledger(&start) {
         return Ok(());
     }
-    let what =
-        format!("{shown} exists and is no saved ledger; name another file, or replace it with --force");
-    Err(CliError::Failed(what))
+    Err(failure!(
+        Exists,
+        "{shown} exists and is no saved ledger; name another file, or replace it with --force"
+    ))
 }
 
 /// Writes the file, which only this user can read. It has its name only once it is complete and on disk.
 pub fn write(path: &Path, content: &[u8]) -> Result<(), CliError> {
-    let failed = |error: io::Error| CliError::Failed(format!("can't write {}: {error}", path.display()));
+    let failed = |error: io::Error| CliError::Other(format_err!("can't write {}: {error}", path.display()));
     // A symbolic link stays, and its target is replaced.
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let mut name = std::ffi::OsString::from(".");
@@ -142,7 +145,7 @@ pub fn write(path: &Path, content: &[u8]) -> Result<(), CliError> {
         let _gone = fs::remove_file(&unfinished);
     }
     written?;
-    sync_parent(&path).map_err(|error| CliError::Failed(error.to_string()))
+    sync_parent(&path).map_err(CliError::other)
 }
 
 /// The backups of a cluster's ledger in their store. Everything here blocks.
@@ -180,19 +183,19 @@ impl Store {
     pub fn list(&self) -> Result<Vec<Snapshot>, CliError> {
         let found = self.run("list", Path::new("/ledger"), None)?;
         serde_json::from_str(found.lines().last().unwrap_or_default())
-            .map_err(|error| CliError::Failed(format!("the list of backups isn't readable: {error}")))
+            .map_err(|error| CliError::Other(format_err!("the list of backups isn't readable: {error}")))
     }
 
     /// Like `list`, and an error if there are none.
     pub fn list_any(&self) -> Result<Vec<Snapshot>, CliError> {
         let found = self.list()?;
         if found.is_empty() {
-            let what = format!(
+            return Err(failure!(
+                NoBackup,
                 "{} has no backup of the ledger of cluster {}; name the cluster that wrote them with --cluster",
                 or_dash(&self.to),
                 or_dash(&self.cluster)
-            );
-            return Err(CliError::Failed(what));
+            ));
         }
         Ok(found)
     }
@@ -201,16 +204,12 @@ impl Store {
     pub fn read(&self, id: Option<&str>) -> Result<Vec<u8>, CliError> {
         self.list_any()?;
         let parent = std::env::temp_dir().join(format!("holdfast-{:016x}", rand::random::<u64>()));
-        create_dir(&parent).map_err(|error| CliError::Failed(error.to_string()))?;
+        create_dir(&parent).map_err(CliError::other)?;
         let directory = parent.join(LEDGER_FILE);
         let file = self.run("restore", &directory, id).and_then(|_| read(&directory.join(LEDGER_FILE)));
         // It has the secrets of the ledger.
-        fs::remove_dir_all(&parent).map_err(|error| {
-            CliError::Failed(format!(
-                "can't remove {}, which has a copy of the ledger: {error}",
-                parent.display()
-            ))
-        })?;
+        fs::remove_dir_all(&parent)
+            .with_context(|| format!("can't remove {}, which has a copy of the ledger", parent.display()))?;
         file
     }
 
@@ -218,7 +217,7 @@ impl Store {
     fn run(&self, command: &str, path: &Path, id: Option<&str>) -> Result<String, CliError> {
         let failed = |why: String| {
             let cluster = or_dash(&self.cluster);
-            CliError::Failed(format!("can't read the backups of the ledger of cluster {cluster}: {why}"))
+            CliError::Other(format_err!("can't read the backups of the ledger of cluster {cluster}: {why}"))
         };
         let mut request =
             serde_json::to_value(self.settings(path)).map_err(|error| failed(error.to_string()))?;

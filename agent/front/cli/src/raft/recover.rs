@@ -2,7 +2,7 @@
 
 use crate::{
     confirm,
-    error::CliError,
+    error::{CliError, failure},
     session::{Session, print},
     table::Table,
     text::{ago, clean, count, or_dash},
@@ -79,7 +79,7 @@ pub async fn recover(session: &Session, args: RecoverArgs) -> Result<u8, CliErro
     if failures.is_empty() {
         return Ok(0);
     }
-    Err(CliError::Failed(format!("the cluster is recovered, but {}", failures.join("; "))))
+    Err(failure!(PartlyDone, "the cluster is recovered, but {}", failures.join("; ")))
 }
 
 /// Asks the next process of this host's agent to join the cluster that was recovered without it.
@@ -89,10 +89,10 @@ pub fn rejoin(args: RejoinArgs) -> Result<(), CliError> {
     let config = holdfast_config::load(args.config, false, flags.into_iter().collect())?;
     if !config.data_dir.join("node.json").exists() {
         let dir = config.data_dir.display();
-        return Err(CliError::Failed(format!("{dir} isn't the data directory of an agent; pass --data-dir")));
+        return Err(failure!(BadInput, "{dir} isn't the data directory of an agent; pass --data-dir"));
     }
     let requested = disaster_recovery_files::request_rejoin(&config.data_dir);
-    requested.map_err(|error| CliError::Failed(error.to_string()))?;
+    requested.map_err(CliError::other)?;
     print(
         "This node joins the recovered cluster when its agent starts the next time. systemd starts it within a second; \
          otherwise start it now.\n",
@@ -236,9 +236,9 @@ async fn wait_for_leader(session: &Session) -> Result<(), CliError> {
             return Ok(());
         }
     }
-    Err(CliError::Failed(
+    Err(failure!(
+        Unfinished,
         "the recovery is prepared, but the agent doesn't lead yet; see its log, and start it if it has ended"
-            .into(),
     ))
 }
 

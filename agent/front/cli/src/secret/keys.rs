@@ -2,11 +2,12 @@
 
 use crate::{
     client::CliClient,
-    error::CliError,
+    error::{CliError, failure},
     input_files::is_standard_input,
     session::{Session, print},
     text::or_dash,
 };
+use cluster_core::any_error::format_err;
 use holdfast_common::files;
 use holdfast_proto::v1::{ExportSecretKeysRequest, ImportSecretKeysRequest};
 use std::{
@@ -24,12 +25,13 @@ pub async fn export(session: &Session, path: &Path) -> Result<(), CliError> {
     if is_standard_input(path) {
         return print(&fetch().await?);
     }
-    let failed = |error: io::Error| CliError::Failed(format!("{}: {error}; name a new file", path.display()));
+    let failed =
+        |error: io::Error| CliError::Other(format_err!("{}: {error}; name a new file", path.display()));
     // First, so that the cluster doesn't note an export that has no file.
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(path).map_err(failed)?;
     let written = async {
         file.write_all(fetch().await?.as_bytes()).and_then(|()| file.sync_all()).map_err(failed)?;
-        files::sync_parent(path).map_err(|error| CliError::Failed(error.to_string()))
+        files::sync_parent(path).map_err(CliError::other)
     };
     written.await.inspect_err(|_| drop(fs::remove_file(path)))?;
     session.done(&format!(
@@ -51,10 +53,7 @@ pub async fn import(client: &CliClient, keys: String) -> Result<(), CliError> {
     if unreadable.is_empty() {
         Ok(())
     } else {
-        Err(CliError::Failed(format!(
-            "the file is of another cluster or too old: {}",
-            without_keys(&unreadable)
-        )))
+        Err(failure!(BadInput, "the file is of another cluster or too old: {}", without_keys(&unreadable)))
     }
 }
 

@@ -6,7 +6,7 @@ mod value;
 use crate::{
     action::IfExists,
     client::CliClient,
-    error::CliError,
+    error::{CliError, Reason, failure},
     session::{Session, print_bytes},
     table::Table,
     text::{RenderContext, ago, clean, or_dash},
@@ -165,9 +165,10 @@ async fn change_repositories(client: &CliClient, repositories: &[RepositoryName]
         return Ok(());
     }
     let failures = failures.join("; ");
-    Err(CliError::Failed(format!(
+    Err(failure!(
+        PartlyDone,
         "{failures}. Backups continue with the former password until `holdfast backup change-password` succeeds"
-    )))
+    ))
 }
 
 /// A service that has returned to the last good value is healthy, but the command has failed.
@@ -175,7 +176,7 @@ async fn wait_for_users(client: &CliClient, secret: &ClusterSecret) -> Result<()
     for workload in &secret.workloads {
         let waited = refresh::wait(client, workload).await;
         if let Some(refusal) = describe_refusal(&all(client).await?, &secret.name, workload) {
-            return Err(CliError::Failed(refusal));
+            return Err(CliError::Failed(Reason::NotDone, refusal));
         }
         waited?;
     }

@@ -1,7 +1,7 @@
 //! Where `holdfast secret set` gets its value from.
 
-use crate::error::CliError;
-use cluster_core::{limits::SECRET_BYTES, text::catalogue::secrets};
+use crate::error::{CliError, Reason, failure};
+use cluster_core::{any_error::Context as _, limits::SECRET_BYTES, text::catalogue::secrets};
 use rand::distr::{Alphanumeric, SampleString as _};
 use ratatui::crossterm::terminal;
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
@@ -19,15 +19,19 @@ pub fn generate() -> Vec<u8> {
 /// Reads standard input byte for byte, or one hidden line at a terminal.
 pub fn read(name: &str) -> Result<Vec<u8>, CliError> {
     let value = if io::stdin().is_terminal() { prompt(name) } else { read_all() };
-    let value = value.map_err(|error| CliError::Failed(format!("nothing was set: {error}")))?;
+    let value = value.context("nothing was set")?;
     // An empty line is what `echo "$UNSET"` writes.
     if value.trim_ascii().is_empty() {
-        return Err(CliError::Failed(
-            "nothing was set, because the value is empty; --generate makes a random one".into(),
+        return Err(failure!(
+            BadInput,
+            "nothing was set, because the value is empty; --generate makes a random one"
         ));
     }
     if value.len() > SECRET_BYTES {
-        return Err(CliError::Failed(secrets::INVALID_SIZE.with(&[&(SECRET_BYTES >> 10)]).into()));
+        return Err(CliError::Failed(
+            Reason::BadInput,
+            secrets::INVALID_SIZE.with(&[&(SECRET_BYTES >> 10)]).into(),
+        ));
     }
     Ok(value)
 }

@@ -18,6 +18,7 @@ use super::{
 };
 use crate::client::{CliClient, STATUS_LIMIT};
 use clap::Args;
+use cluster_core::any_error::format_err;
 use holdfast_proto::v1::{
     Failure, GetStatusRequest, GetStatusResponse, Health, ListFailuresRequest, Node, NodeState, Scheduling,
 };
@@ -40,7 +41,7 @@ const BRIEF_WITHIN: Duration = Duration::from_millis(2_500);
 
 pub async fn run(session: &Session, args: StatusArgs) -> Result<u8, CliError> {
     let within = if args.brief { BRIEF_WITHIN } else { Duration::MAX };
-    let late = |_| Err(CliError::Failed(format!("no agent answered within {} s", within.as_secs_f64())));
+    let late = |_| Err(CliError::Other(format_err!("no agent answered within {} s", within.as_secs_f64())));
     let (status, failures) = match timeout(within, fetch(session, args)).await.unwrap_or_else(late) {
         Ok(answer) => answer,
         // The usual exit code of an error would mean "degraded" here.

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     client::{CliClient, request_ids},
-    error::CliError,
+    error::{CliError, failure},
     session::{Session, print},
     text::{clean, or_dash},
 };
@@ -166,9 +166,10 @@ fn check_start(changes: &[PlannedChange]) -> Result<(), CliError> {
         return Ok(());
     }
     let names = failing.join(", ");
-    Err(CliError::Failed(format!(
+    Err(failure!(
+        CannotStart,
         "{names} would start on no node that was asked; correct the file, or prepare the hosts"
-    )))
+    ))
 }
 
 fn plan(answer: &ApplyWorkloadsResponse, dry_run: bool) -> String {

@@ -3,7 +3,7 @@
 use super::wait::POLL;
 use crate::{
     client::{CliClient, ClientError},
-    error::CliError,
+    error::{CliError, Reason},
     text::or_dash,
 };
 use cluster_core::ledger::AddressSpec;
@@ -25,7 +25,7 @@ pub async fn wait(client: &CliClient, name: &str) -> Result<Option<String>, Clie
 
 /// The same after a move. Returns the workload as clients reach it: an instance moves on if the calls for its address fail.
 pub async fn require(client: &CliClient, name: &str) -> Result<Workload, CliError> {
-    follow(client, name).await?.map_err(CliError::Failed)
+    follow(client, name).await?.map_err(|why| CliError::Failed(Reason::NotHealthy, why))
 }
 
 /// An address at which clients can't be expected yet.

@@ -1,7 +1,11 @@
 //! Waits until a second host has the writes of a volume or a database. Before that, the replication protects nothing.
 
 use super::{database, wait::POLL};
-use crate::{client::CliClient, error::CliError, text::or_dash};
+use crate::{
+    client::CliClient,
+    error::{CliError, failure},
+    text::or_dash,
+};
 use holdfast_proto::v1::{DatabaseLoss, DatabaseServer, ServerRole, Workload};
 use std::time::{Duration, Instant};
 
@@ -66,10 +70,11 @@ pub async fn wait(client: &CliClient, mut workload: Workload) -> Result<(), CliE
     let problems: String = problems.map(|problem| format!("\n{}", or_dash(problem))).collect();
     let ports =
         if workload.volume.is_some() { "data.port, or else 20000 to 32000" } else { "the database's port" };
-    Err(CliError::Failed(format!(
+    Err(failure!(
+        Unconfirmed,
         "{name} runs, but no other host confirms its writes, so they are on one disk. Check that the standbys are up, and that \
          the firewalls let the hosts reach each other by TCP on {ports}; see `holdfast workload show {name}`.{problems}"
-    )))
+    ))
 }
 
 #[cfg(test)]

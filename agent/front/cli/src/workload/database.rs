@@ -3,7 +3,7 @@
 use super::transfers::Reporter;
 use crate::{
     client::CliClient,
-    error::CliError,
+    error::{CliError, failure},
     session::Session,
     table::{Cell, Table},
     text::{NOTHING, RenderContext, Tone, absolute, ago, or_dash, span, word},
@@ -76,7 +76,7 @@ pub async fn switch(session: &Session, client: &CliClient, args: SwitchArgs) -> 
 
 fn wrong_primary(what: &str, workload: &Workload) -> CliError {
     let primary = has_primary(workload);
-    CliError::Failed(format!("{what}: {}; `holdfast events` says why", primary.trim_end_matches(['.', '\n'])))
+    failure!(NotDone, "{what}: {}; `holdfast events` says why", primary.trim_end_matches(['.', '\n']))
 }
 
 pub async fn rebuild(session: &Session, client: &CliClient, args: RebuildArgs) -> Result<(), CliError> {
@@ -159,10 +159,7 @@ pub async fn await_settings(client: &CliClient, name: &str, version: u64) -> Res
         .find(|known| known.version == version && known.state() == VersionState::RolledBack);
     if let Some(failed) = failed {
         let why = or_dash(failed.note.as_deref().unwrap_or_default());
-        return Err(CliError::Failed(format!(
-            "{} wasn't upgraded, and has lost nothing: {why}",
-            or_dash(name)
-        )));
+        return Err(failure!(NotDone, "{} wasn't upgraded, and has lost nothing: {why}", or_dash(name)));
     }
     let now = workload.database.unwrap_or_default();
     if let Some((upgrade, spec)) = now.upgrade.as_ref().zip(workload.spec.and_then(|spec| spec.postgresql)) {
@@ -175,11 +172,12 @@ pub async fn await_settings(client: &CliClient, name: &str, version: u64) -> Res
         );
     }
     match now.servers.iter().any(|server| server.has_trouble) {
-        true => Err(CliError::Failed(format!(
+        true => Err(failure!(
+            NotHealthy,
             "{} is applied, but {}",
             or_dash(name),
             or_dash(&now.problems.join("; "))
-        ))),
+        )),
         false => Ok(()),
     }
 }

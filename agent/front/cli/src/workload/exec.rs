@@ -2,7 +2,7 @@
 
 use crate::{
     client::CliClient,
-    error::{CliError, EXIT_FAILED},
+    error::{CliError, EXIT_FAILED, failure},
     json,
     session::{Session, print_bytes},
 };
@@ -70,7 +70,7 @@ pub async fn run(session: &Session, client: &CliClient, args: ExecArgs) -> Resul
             return Ok(u8::try_from(code).unwrap_or(EXIT_FAILED));
         }
     }
-    Err(CliError::Failed("the connection has closed, so the command's exit code is unknown".to_owned()))
+    Err(failure!(ContactLost, "the connection has closed, so the command's exit code is unknown"))
 }
 
 fn size() -> TerminalSize {

@@ -3,7 +3,7 @@
 use super::{arrival, progress, state};
 use crate::{
     client::CliClient,
-    error::CliError,
+    error::{CliError, Reason, failure},
     node::departure::{Departure, Obstacle, unsaved},
     session::Session,
     text::{or_dash, span},
@@ -59,11 +59,12 @@ pub async fn migrate(session: &Session, client: &CliClient, args: MigrateArgs) -
     let places = wait(client, &moving).await?;
     let reached = arrival::require(client, &ordered.name).await?;
     if moving.has_moved_on(&reached, &places) {
-        return Err(CliError::Failed(format!(
+        return Err(failure!(
+            NotDone,
             "{} hasn't stayed on {}; `holdfast events` says why",
             moving.name,
             places.join(", ")
-        )));
+        ));
     }
     if places.is_empty() {
         return Ok(0);
@@ -114,7 +115,7 @@ async fn wait(client: &CliClient, moving: &Moving) -> Result<Vec<String>, CliErr
             State::UnderWay => {}
         }
         if let Some(why) = departure.why_it_stays(&workload, |i| moving.is_old(i), Instant::now()) {
-            return Err(CliError::Failed(moving.stays(&why)));
+            return Err(CliError::Failed(Reason::NotDone, moving.stays(&why)));
         }
         let now: Vec<_> = workload.instances.iter().map(|i| (i.generation, i.state)).collect();
         // A large snapshot takes as long as it needs.
@@ -126,10 +127,11 @@ async fn wait(client: &CliClient, moving: &Moving) -> Result<Vec<String>, CliErr
             let detail = detail.filter_map(|i| i.detail.as_ref()).find(|detail| !detail.is_empty());
             let why = detail.map_or(String::new(), |detail| format!(": {}", or_dash(detail)));
             let limit = span(u64::try_from(moving.limit.as_millis()).unwrap_or(u64::MAX));
-            return Err(CliError::Failed(format!(
+            return Err(failure!(
+                Unfinished,
                 "nothing has changed for {limit}, and {} hasn't moved yet{why}; see holdfast workload show {0}",
                 moving.name
-            )));
+            ));
         }
         tokio::time::sleep(POLL).await;
     }

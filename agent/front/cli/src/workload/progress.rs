@@ -3,7 +3,7 @@
 use super::{steady::Steadiness, transfers::Reporter};
 use crate::{
     client::CliClient,
-    error::CliError,
+    error::{CliError, Reason},
     text::{clean, or_dash, span},
 };
 use cluster_core::text::repeats::{fold_output, likeness};
@@ -121,7 +121,7 @@ impl Progress {
         if workload.maintenance_until.is_some() {
             message += &format!("\n`holdfast workload logs {name}` shows its output.");
         }
-        self.explain(client, CliError::Failed(message)).await
+        self.explain(client, CliError::Failed(Reason::NotHealthy, message)).await
     }
 
     /// Why the wait has failed, if more is known than its status.
@@ -134,7 +134,7 @@ impl Progress {
 
     /// Appends the output of the failed instance to the error, unless it was printed before.
     pub async fn explain(mut self, client: &CliClient, mut error: CliError) -> CliError {
-        if let CliError::Failed(message) | CliError::JobFailed { message, .. } = &mut error
+        if let CliError::Failed(_, message) | CliError::JobFailed { message, .. } = &mut error
             && let Some(output) = self.fetch_output(client, message).await
         {
             *message = format!("{message}\n{output}");
@@ -175,7 +175,7 @@ impl Progress {
 
 /// The error of a wait that prints no progress, with the output of the instance that has failed.
 pub async fn failed(client: &CliClient, workload: &str, message: String) -> CliError {
-    Progress::new(workload).explain(client, CliError::Failed(message)).await
+    Progress::new(workload).explain(client, CliError::Failed(Reason::NotHealthy, message)).await
 }
 
 fn has_failed(instance: &Instance) -> bool {

@@ -4,7 +4,7 @@ use super::stop;
 use crate::{
     client::CliClient,
     confirm,
-    error::CliError,
+    error::{CliError, failure},
     error_json,
     text::{count, or_dash},
     workload,
@@ -74,9 +74,10 @@ impl Prune {
             return Ok(());
         }
         if let Some(name) = self.changed_since(&workload::all(client).await?) {
-            let what =
-                format!("{name} was changed meanwhile, so no workload was deleted; repeat this command");
-            return Err(CliError::Failed(what));
+            return Err(failure!(
+                Superseded,
+                "{name} was changed meanwhile, so no workload was deleted; repeat this command"
+            ));
         }
         for workload in &self.surplus {
             let deleted = client.delete_workload(DeleteWorkloadRequest { name: workload.name.clone() }).await;

@@ -5,7 +5,12 @@ use super::{
     state, stop,
     wait::{POLL, limit, wait_for_start},
 };
-use crate::{client::CliClient, error::CliError, session::Session, text::or_dash};
+use crate::{
+    client::CliClient,
+    error::{CliError, failure},
+    session::Session,
+    text::or_dash,
+};
 use holdfast_proto::v1::{
     Instance, InstanceState, PlanAction, ReloadWorkloadRequest, RestartWorkloadRequest, Workload,
     WorkloadKind,
@@ -62,7 +67,7 @@ pub async fn wait(client: &CliClient, name: &str) -> Result<(), CliError> {
     loop {
         let workload = client.follow_workload(name).await?;
         if let Some(what) = state::interruption(&workload) {
-            return if has_waited { Err(CliError::Failed(format!("{shown} {what}"))) } else { Ok(()) };
+            return if has_waited { Err(failure!(Superseded, "{shown} {what}")) } else { Ok(()) };
         }
         if matches!(workload.kind(), WorkloadKind::Once | WorkloadKind::Cron) {
             return Ok(());
@@ -72,11 +77,12 @@ pub async fn wait(client: &CliClient, name: &str) -> Result<(), CliError> {
             .iter()
             .find(|instance| instance.reload_error.is_some() && !instance.awaits_restart)
         {
-            return Err(CliError::Failed(format!(
+            return Err(failure!(
+                NotDone,
                 "the reload of {shown} failed on {}, which keeps its earlier files: {}",
                 or_dash(failed.node()),
                 or_dash(failed.reload_error())
-            )));
+            ));
         }
         let is_due = |instance: &&Instance| instance.awaits_restart || instance.awaits_reload;
         let due = workload.instances.iter().filter(is_due).count();
@@ -87,9 +93,10 @@ pub async fn wait(client: &CliClient, name: &str) -> Result<(), CliError> {
         }
         if due > 0 && workload.maintenance_until.is_some() {
             let end = crate::maintenance::how_to_end(&workload.name);
-            return Err(CliError::Failed(format!(
+            return Err(failure!(
+                WrongState,
                 "{shown} is in maintenance, and continues when that ends ({end})"
-            )));
+            ));
         }
         let status = just_started.filter(|_| due == 0).unwrap_or_else(|| {
             format!(

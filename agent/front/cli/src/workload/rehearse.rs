@@ -2,7 +2,7 @@
 
 use crate::{
     client::CliClient,
-    error::CliError,
+    error::{CliError, failure},
     session::{Session, print},
     text::{RenderContext, absolute, ago, or_dash, span},
 };
@@ -66,8 +66,10 @@ pub async fn run(session: &Session, client: &CliClient, args: RehearseArgs) -> R
     session.answer(&workload, |_| String::new())?;
     let has_reported = |node: &String| reported.iter().any(|result| result.node == *node);
     if reported.is_empty() || !ordered.waiting_nodes.iter().all(has_reported) {
-        let why = "the rehearsal was replaced by another one, or the workload has changed; run it again";
-        return Err(CliError::Failed(why.to_owned()));
+        return Err(failure!(
+            Superseded,
+            "the rehearsal was replaced by another one, or the workload has changed; run it again"
+        ));
     }
     Ok(u8::from(reported.iter().any(|result| result.result() != RehearsalResult::Passed)))
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     client::CliClient,
-    error::CliError,
+    error::{CliError, Reason, failure},
     session::Session,
     text::{or_dash, span},
 };
@@ -38,10 +38,11 @@ pub async fn stop(session: &Session, client: &CliClient, args: StopArgs) -> Resu
     let (action, mut workload) = (answer.action(), answer.workload.unwrap_or_default());
     let name = workload.name.clone();
     let ordered = |error: CliError| match error {
-        CliError::Client(error) => CliError::Failed(format!(
+        CliError::Client(error) => failure!(
+            ContactLost,
             "{} will stop, but this command can't follow it any more: {error}",
             or_dash(&name)
-        )),
+        ),
         other => other,
     };
     let mut unreachable = unreachable(client, &workload).await.map_err(ordered)?;
@@ -52,7 +53,7 @@ pub async fn stop(session: &Session, client: &CliClient, args: StopArgs) -> Resu
         }
     }
     if !workload.stopped {
-        return Err(CliError::Failed(format!("{} was started again meanwhile", or_dash(&name))));
+        return Err(failure!(Superseded, "{} was started again meanwhile", or_dash(&name)));
     }
     let text = |w: &Workload| match (unreachable.is_empty(), has_ended(w)) {
         (true, true) => format!("{} is stopped, and stays stopped.\n", or_dash(&w.name)),
@@ -61,15 +62,15 @@ pub async fn stop(session: &Session, client: &CliClient, args: StopArgs) -> Resu
     };
     session.changed(&workload, action, text)?;
     if !unreachable.is_empty() {
-        let what = format!(
+        return Err(failure!(
+            PartlyDone,
             "{} may still be running: {}; holdfast workload show {0} shows when it has ended",
             or_dash(&workload.name),
             unreachable.join(", ")
-        );
-        return Err(CliError::Failed(what));
+        ));
     }
     match unsaved(&workload) {
-        Some(what) if !no_wait && !accept_loss => Err(CliError::Failed(what)),
+        Some(what) if !no_wait && !accept_loss => Err(CliError::Failed(Reason::DataAtRisk, what)),
         _ => Ok(0),
     }
 }
@@ -104,12 +105,12 @@ pub(super) async fn wait_until_ended(
             return Ok((workload, nodes));
         }
         if began.elapsed() > limit {
-            let what = format!(
+            return Err(failure!(
+                Unfinished,
                 "{} may still be running after {}; holdfast workload show {0} shows when it has ended",
                 or_dash(&workload.name),
                 span(u64::try_from(limit.as_millis()).unwrap_or(u64::MAX))
-            );
-            return Err(CliError::Failed(what));
+            ));
         }
         tokio::time::sleep(POLL).await;
         workload = client.follow_workload(&workload.name).await?;

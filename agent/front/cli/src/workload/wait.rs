@@ -4,7 +4,7 @@
 use super::{arrival, progress::Progress, state};
 use crate::{
     client::{CliClient, ClientError},
-    error::CliError,
+    error::{CliError, Reason, failure},
     error_json,
     text::or_dash,
 };
@@ -34,7 +34,7 @@ pub async fn wait(client: &CliClient, changes: &[PlannedChange]) -> Result<(), C
             stopped.push(what);
         }
     }
-    if stopped.is_empty() { Ok(()) } else { Err(CliError::Failed(stopped.join("\n"))) }
+    if stopped.is_empty() { Ok(()) } else { Err(CliError::Failed(Reason::NotHealthy, stopped.join("\n"))) }
 }
 
 enum End {
@@ -59,10 +59,10 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
             return Err(progress.explain(client, error).await);
         }
         if workload.cluster_stopped {
-            return Err(CliError::Failed(state::stopped(&workload)));
+            return Err(CliError::Failed(Reason::WrongState, state::stopped(&workload)));
         }
         if let Some(what) = state::interruption(&workload).filter(|_| was_started || workload.deleted) {
-            return Err(CliError::Failed(format!("{name} {what}")));
+            return Err(failure!(Superseded, "{name} {what}"));
         }
         if let Some(what) = why_stopped(&workload, change.version, waited) {
             return Ok(End::Stopped(what));
@@ -71,7 +71,7 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
         let failing_before =
             failing_before.get_or_insert_with(|| Vec::from_iter(exiting_services(&workload).cloned()));
         if let Some(note) = held_rollback(&workload) {
-            return Err(progress.explain(client, CliError::Failed(or_dash(note))).await);
+            return Err(progress.explain(client, CliError::Failed(Reason::NotHealthy, or_dash(note))).await);
         }
         if workload.volume.as_ref().is_some_and(|volume| volume.transferring) {
             transfer_host = transfer_host.or_else(|| host_of(&workload).map(str::to_owned));
@@ -89,7 +89,7 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
                     if workload.versions.len() > 1 {
                         why.push_str(&format!(" `holdfast workload rollback {name}` undoes the change."));
                     }
-                    return Err(CliError::Failed(why));
+                    return Err(CliError::Failed(Reason::NotHealthy, why));
                 }
                 if change.action() == PlanAction::Update {
                     check_services(&workload, failing_before)?;
@@ -108,7 +108,7 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
             // The last change was rolled back, and the specification before it is unchanged.
             Some(Err(_)) if !waited => return Ok(End::Done),
             Some(Err(why)) => {
-                return Err(progress.explain(client, CliError::Failed(format!("{name}: {why}"))).await);
+                return Err(progress.explain(client, failure!(NotDone, "{name}: {why}")).await);
             }
             None => {}
         }
@@ -155,13 +155,14 @@ fn check_host_of_directory(workload: &Workload, transfer_host: Option<&str>) -> 
     let has_copies =
         workload.spec.as_ref().and_then(|spec| spec.data.as_ref()).is_some_and(|data| data.copies.is_some());
     match transfer_host.zip(host_of(workload)) {
-        Some((wanted, host)) if wanted != host && !has_copies => Err(CliError::Failed(format!(
+        Some((wanted, host)) if wanted != host && !has_copies => Err(failure!(
+            PartlyDone,
             "{} runs with all its files on {}, because they couldn't be copied into a directory on {}. The directory there \
              is outdated, so don't start the service on it",
             or_dash(&workload.name),
             or_dash(host),
             or_dash(wanted)
-        ))),
+        )),
         _ => Ok(()),
     }
 }
@@ -173,10 +174,11 @@ fn is_updating(workload: &Workload) -> bool {
 /// The error if the workload can't be asked for.
 fn lost(name: &str, error: ClientError) -> CliError {
     let error = CliError::from(error);
-    CliError::Failed(match error_json::code(&error) {
-        "not_found" => format!("{name} was deleted meanwhile"),
-        _ => format!("{name} was applied, but this command can't follow it any more: {error}"),
-    })
+    if error_json::code(&error) == "not_found" {
+        return failure!(Superseded, "{name} was deleted meanwhile");
+    }
+    let what = format!("{name} was applied, but this command can't follow it any more: {error}");
+    CliError::Failed(Reason::ContactLost, what)
 }
 
 /// Says that the workload is stopped, if this version would have to run first. `is_new`: as for [`is_stopped_job`].
@@ -219,11 +221,12 @@ fn check_services(workload: &Workload, failing_before: &[ProjectService]) -> Res
     let is_new = |service: &&ProjectService| failing_before.iter().all(|known| known.name != service.name);
     let Some(service) = exiting_services(workload).find(is_new) else { return Ok(()) };
     let name = or_dash(&workload.name);
-    Err(CliError::Failed(format!(
+    Err(failure!(
+        NotHealthy,
         "{name} runs in the new version, but {}. If the earlier version can use the data as it is now, run `holdfast \
          workload rollback {name}`",
         or_dash(service.problem.as_deref().unwrap_or_default())
-    )))
+    ))
 }
 
 /// A project is ready although single services fail.

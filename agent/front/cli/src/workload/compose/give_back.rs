@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     client::CliClient,
-    error::CliError,
+    error::{CliError, failure},
     session::Session,
     text::{clean, or_dash},
     workload::stop,
@@ -48,7 +48,7 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
     let node = check_host(client, &workload).await?;
     loans::check_returned(client, &node, &project.loans).await?;
     let unchanged = |error: &dyn std::fmt::Display| {
-        CliError::Failed(format!("{shown} wasn't given back: {}", clean(&error.to_string())))
+        failure!(DataAtRisk, "{shown} wasn't given back: {}", clean(&error.to_string()))
     };
     let data = Path::new(spec.data_directory().unwrap_or_default());
     check_data(&workload, &project, data).map_err(|why| unchanged(&why))?;
@@ -100,16 +100,18 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
         "holdfast: the data is given back. If this command is interrupted now, run `docker compose up -d`"
     );
     give_back.start().await.map_err(|error| {
-        CliError::Failed(format!(
+        failure!(
+            PartlyDone,
             "the data was given back, but {}; run `docker compose up -d --force-recreate`",
             clean(&error.to_string())
-        ))
+        )
     })?;
     if give_back.caveats.iter().any(|caveat| caveat.leaves_data()) {
-        return Err(CliError::Failed(format!(
+        return Err(failure!(
+            PartlyDone,
             "Docker Compose runs the project now, but some of its data wasn't given back. Follow the warnings above \
              before you delete {shown}"
-        )));
+        ));
     }
     session.acted(
         PlanAction::Update,
@@ -140,14 +142,15 @@ fn check_data(workload: &Workload, project: &Project, data: &Path) -> Result<(),
 async fn check_host(client: &CliClient, workload: &Workload) -> Result<String, CliError> {
     let name = or_dash(&workload.name);
     let node = data_node(workload)
-        .ok_or_else(|| CliError::Failed(format!("no host has the data of {name} mounted; start it first")))?;
+        .ok_or_else(|| failure!(WrongState, "no host has the data of {name} mounted; start it first"))?;
     let found =
         client.examine_project(ExamineProjectRequest { node: node.to_owned(), ..Default::default() }).await?;
     if found.host != host_identity() {
-        return Err(CliError::Failed(format!(
+        return Err(failure!(
+            WrongHost,
             "{name} is on {}; run this command there as root, or first move it here with `holdfast workload migrate {name} --to NODE`",
             or_dash(node)
-        )));
+        ));
     }
     Ok(node.to_owned())
 }

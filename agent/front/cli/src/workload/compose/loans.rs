@@ -3,7 +3,7 @@
 use super::{adoption::Site, sources, stored::Stored};
 use crate::{
     client::CliClient,
-    error::CliError,
+    error::{CliError, Reason, failure},
     text::{clean, or_dash},
     workload,
 };
@@ -158,9 +158,10 @@ pub async fn check_give_back(client: &CliClient, name: &str, lenders: &[String])
         let has_ended = (other.stopped || other.deleted) && workload::stop::has_ended(&other);
         if borrows && other.deleted && !has_ended {
             let borrower = or_dash(&other.name);
-            return Err(CliError::Failed(format!(
+            return Err(failure!(
+                DataAtRisk,
                 "nothing was given back, because {borrower} is still stopping, and may write; try again in a few seconds"
-            )));
+            ));
         }
         let (borrower, lender) = if borrows && !has_ended {
             (other.name.as_str(), name)
@@ -170,10 +171,11 @@ pub async fn check_give_back(client: &CliClient, name: &str, lenders: &[String])
             continue;
         };
         let (borrower, lender) = (or_dash(borrower), or_dash(lender));
-        return Err(CliError::Failed(format!(
+        return Err(failure!(
+            DataAtRisk,
             "nothing was given back, because {borrower} mounts directories of {lender}. Stop {borrower}, give {lender} back and \
              delete it, and then give {borrower} back"
-        )));
+        ));
     }
     Ok(())
 }
@@ -190,7 +192,7 @@ pub async fn check_returned(
             continue;
         };
         if !is_given_back(client, node, &original).await? {
-            return Err(CliError::Failed(clean(&format!(
+            return Err(CliError::Failed(Reason::DataAtRisk, clean(&format!(
                 "nothing was given back, because {original} on {node} is outdated. Its newest files are in the data of {0}; \
                  apply {0} again, and give it back on {node} first",
                 loan.lender
@@ -216,5 +218,5 @@ fn check_live_path(loan: &Loan) -> Result<(), CliError> {
         "nothing was given back, because {path} has no files now that {lender} doesn't provide it. Make that path a link to \
          the directory that has them, or put them there"
     );
-    Err(CliError::Failed(clean(&text).into_owned()))
+    Err(CliError::Failed(Reason::DataAtRisk, clean(&text).into_owned()))
 }

@@ -22,7 +22,10 @@ mod spec;
 mod stop_estimate;
 mod stored;
 
-use crate::{client::CliClient, error::CliError};
+use crate::{
+    client::CliClient,
+    error::{CliError, failure},
+};
 use clap::Args;
 use draft::{Completed, Draft};
 use holdfast_compose::project::{Choice, Installation};
@@ -170,10 +173,10 @@ pub async fn complete(
         && projects.len() == specs.len()
         && projects.iter().all(|project| !project.replaces_data)
     {
-        return Err(CliError::Failed(
+        return Err(failure!(
+            BadInput,
             "--replace-data would have no effect, so nothing was applied. To use this host's files instead of the data that a \
              workload has, delete the workload first"
-                .to_owned(),
         ));
     }
     Ok(Projects(projects))

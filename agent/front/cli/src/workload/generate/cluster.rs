@@ -1,6 +1,11 @@
 //! Asks the cluster for this host's name, and the other hosts for their packages.
 
-use crate::{client::CliClient, error::CliError, node, session::Session};
+use crate::{
+    client::CliClient,
+    error::{CliError, failure},
+    node,
+    session::Session,
+};
 use holdfast_proto::v1::{ExamineNodeRequest, ExamineNodeResponse, NodeState, PackageSearch, Role};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,9 +20,7 @@ pub struct Cluster {
 
 pub async fn ask(session: &Session, packages: &BTreeSet<String>) -> Result<Cluster, CliError> {
     if !session.asks_local_agent() {
-        return Err(CliError::Failed(
-            "--addr or HOLDFAST_ADDR may name the agent of another host".to_owned(),
-        ));
+        return Err(failure!(WrongHost, "--addr or HOLDFAST_ADDR may name the agent of another host"));
     }
     let client = session.connect().await?;
     let this_node = search(&client, "", &BTreeSet::new()).await?.node;

@@ -5,7 +5,7 @@ mod file;
 mod notes;
 
 use crate::{
-    error::CliError,
+    error::{CliError, Reason},
     session::{Session, is_own},
     text::clean,
 };
@@ -42,9 +42,9 @@ pub async fn run(session: &Session, args: GenerateArgs) -> Result<u8, CliError> 
     if let Some(why) =
         names.iter().find_map(|unit| cluster_core::driver::systemd::why_needed_everywhere(unit))
     {
-        return Err(CliError::Failed(why.into()));
+        return Err(CliError::Failed(Reason::BadInput, why.into()));
     }
-    let survey = survey(&names).await.map_err(|error| CliError::Failed(error.to_string()))?;
+    let survey = survey(&names).await.map_err(CliError::other)?;
     let cluster = cluster::ask(session, &survey.packages).await;
 
     let mut notes = notes::of_cluster(&cluster, &survey.packages);

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     client::CliClient,
-    error::CliError,
+    error::{CliError, failure},
     node,
     session::Session,
     text::{clean, count},
@@ -67,7 +67,7 @@ async fn scan(client: &CliClient, node: &Node) -> Result<Vec<String>, CliError> 
         .await?;
     let note = |probe: &NodeProbe| format!("{name}: {} {}", probe.found, probe.advice());
     match answer.probes.iter().find(|probe| probe.result() == ProbeResult::Failed) {
-        Some(failed) => Err(CliError::Failed(format!("{} Nothing was restarted.", clean(&note(failed))))),
+        Some(failed) => Err(failure!(CannotStart, "{} Nothing was restarted.", clean(&note(failed)))),
         None => Ok(answer.probes.iter().map(note).collect()),
     }
 }
@@ -82,11 +82,12 @@ async fn carry_out(client: &CliClient, planned: &[Step]) -> Result<Vec<Step>, Cl
         let next = plan::steps(&workloads).into_iter().find(|step| left.remove(&step.instance.generation));
         let Some(step) = next else { return Ok(done) };
         if let Some(why) = plan::obstacle(&node::all(client).await?, &workloads) {
-            return Err(CliError::Failed(format!(
+            return Err(failure!(
+                WrongState,
                 "no instance is restarted while {}; see `holdfast status`. Fix that, or put the service into \
                  maintenance or drain the node, and then run this command again",
                 clean(&why)
-            )));
+            ));
         }
         eprintln!("Restarting {}", describe_step(&step));
         let old = &step.instance;
@@ -111,7 +112,7 @@ async fn await_successor(client: &CliClient, old: &OutdatedInstance) -> Result<(
         tokio::time::sleep(POLL).await;
         let workload = client.follow_workload(&old.workload).await?;
         if let Some(what) = state::interruption(&workload) {
-            return Err(CliError::Failed(format!("{} {what}", clean(&old.workload))));
+            return Err(failure!(Superseded, "{} {what}", clean(&old.workload)));
         }
         progress.observe(&workload);
         let instance = workload.instances.iter().find(|instance| instance.index == old.index);
