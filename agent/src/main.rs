@@ -1,6 +1,7 @@
 //! The `holdfast` binary: passes the command line to `cli`, with the entry points of the processes that only the binary
 //! starts.
 
+use cluster_core::any_error::AnyError;
 use holdfast::{
     demo, join,
     run::{self, AgentError, End},
@@ -87,9 +88,9 @@ fn keeper(arguments: Vec<OsString>) -> ExitCode {
     holdfast_guard::keeper::main(&arguments)
 }
 
-fn check(config: AgentConfig) -> Result<AgentConfig, String> {
+fn check(config: AgentConfig) -> Result<AgentConfig, AnyError> {
     exit_beside_older_processes(&config);
-    run::check(config).map_err(|error| error.to_string())
+    run::check(config).map_err(AnyError::from)
 }
 
 /// Must come before anything is changed, so that those processes and their workloads keep running.

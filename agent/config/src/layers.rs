@@ -6,6 +6,7 @@ use super::{
     document::{self, Document, FileError, Section},
     headers::{self, Header},
 };
+use cluster_core::any_error::{AnyError, format_err};
 use holdfast_common::nearest::{distance, nearest};
 use std::{
     collections::BTreeMap,
@@ -267,7 +268,7 @@ pub fn from_variables(
         let origin = SettingSource::Variable(name.clone());
         if let Some((_, key, shape)) = named.iter().find(|(n, _, _)| *n == name) {
             let value = parse_value(*shape, &text)
-                .map_err(|what| ConfigError::Value { origin: origin.clone(), what })?;
+                .map_err(|what| ConfigError::Value { origin: origin.clone(), what: what.to_string() })?;
             settings.insert(key, Setting { value, origin });
             continue;
         }
@@ -287,32 +288,32 @@ pub fn from_flags(flags: &[FlagValue]) -> Result<Settings, ConfigError> {
     for FlagValue { key, flag, text } in flags {
         let shape = KEYS.iter().find(|(k, _)| k == key).expect("every flag sets a known key").1;
         let origin = SettingSource::Flag(flag);
-        let value =
-            parse_value(shape, text).map_err(|what| ConfigError::Value { origin: origin.clone(), what })?;
+        let value = parse_value(shape, text)
+            .map_err(|what| ConfigError::Value { origin: origin.clone(), what: what.to_string() })?;
         settings.insert(key, Setting { value, origin });
     }
     Ok(settings)
 }
 
 /// Parses a value from a variable or flag. The items of lists and pairs are separated by commas.
-fn parse_value(shape: Shape, text: &str) -> Result<Value, String> {
+fn parse_value(shape: Shape, text: &str) -> Result<Value, AnyError> {
     let items = || text.split(',').map(str::trim).filter(|s| !s.is_empty());
     match shape {
         Shape::Text | Shape::Secret | Shape::Port => Ok(Value::Text(text.to_owned())),
         Shape::Number => match text.parse() {
             Ok(number) => Ok(Value::Number(number)),
-            Err(_) => Err(format!("\"{text}\" isn't a whole number; write digits alone")),
+            Err(_) => Err(format_err!("\"{text}\" isn't a whole number; write digits alone")),
         },
         Shape::Switch => match text {
             "true" | "1" => Ok(Value::Switch(true)),
             "false" | "0" | "" => Ok(Value::Switch(false)),
-            _ => Err(format!("\"{text}\" is neither true nor false; write one of them")),
+            _ => Err(format_err!("\"{text}\" is neither true nor false; write one of them")),
         },
         Shape::List => Ok(Value::List(items().map(str::to_owned).collect())),
         Shape::Pairs => items()
             .map(|item| match item.split_once('=') {
                 Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
-                _ => Err(format!("\"{item}\" isn't a label; write key=value")),
+                _ => Err(format_err!("\"{item}\" isn't a label; write key=value")),
             })
             .collect::<Result<_, _>>()
             .map(Value::Pairs),

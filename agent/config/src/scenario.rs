@@ -3,6 +3,7 @@
 //! The agent finds the nodes. Here only the form is checked.
 
 use super::{document::FileError, duration::milliseconds, syntax, wording::nearest};
+use cluster_core::any_error::{AnyError, bail, format_err};
 use holdfast_proto::v1::{Fault, FaultKind};
 
 const STATES: [(&str, FaultKind); 3] =
@@ -21,9 +22,9 @@ pub fn faults(file: &str, text: &str) -> Result<Vec<Fault>, FileError> {
             continue;
         }
         let refused = |what| FileError::At { file: file.to_owned(), line: at + 1, what };
-        let with_sign = |what: String| match syntax::in_value(&words.join(" ")) {
+        let with_sign = |what: AnyError| match syntax::in_value(&words.join(" ")) {
             Some(sign) => format!("{what} ({sign})"),
-            None => what,
+            None => what.to_string(),
         };
         let fault = fault(&words).map_err(with_sign).map_err(refused)?;
         faults.push(Fault { line: u32::try_from(at + 1).unwrap_or(u32::MAX), ..fault });
@@ -35,35 +36,32 @@ pub fn faults(file: &str, text: &str) -> Result<Vec<Fault>, FileError> {
     Ok(faults)
 }
 
-fn fault(words: &[&str]) -> Result<Fault, String> {
+fn fault(words: &[&str]) -> Result<Fault, AnyError> {
     let (after_ms, words) = match words {
-        ["after", time, rest @ ..] => (milliseconds(time).map_err(|error| error.to_string())?, rest),
+        ["after", time, rest @ ..] => (milliseconds(time)?, rest),
         words => (0, words),
     };
-    let [what, name, state] = words else { return Err(format!("it isn't understood; {FORM}")) };
+    let [what, name, state] = words else { bail!("it isn't understood; {FORM}") };
     if name.len() > NAME_BYTES {
-        return Err(format!("the name has {} bytes; {FORM}", name.len()));
+        bail!("the name has {} bytes; {FORM}", name.len());
     }
     if *what == "node" && syntax::in_value(name).is_some() {
-        return Err(format!(
-            "no node can be called \"{}\"; type its name again, without quotes",
-            name.escape_debug()
-        ));
+        bail!("no node can be called \"{}\"; type its name again, without quotes", name.escape_debug());
     }
     let known = STATES.iter().find(|(word, _)| word == state);
     let Some((_, kind)) = known else {
         let state = state.escape_debug();
         let words = "known are lost, drained and back";
         return Err(match nearest(&state.to_string(), STATES.iter().map(|(word, _)| *word)) {
-            Some(near) => format!("\"{state}\" isn't a state; did you mean \"{near}\"? {words}"),
-            None => format!("\"{state}\" isn't a state; {words}"),
+            Some(near) => format_err!("\"{state}\" isn't a state; did you mean \"{near}\"? {words}"),
+            None => format_err!("\"{state}\" isn't a state; {words}"),
         });
     };
     let fault = Fault { kind: (*kind).into(), after_ms, ..Fault::default() };
     match *what {
         "node" => Ok(Fault { node: (*name).to_owned(), ..fault }),
         "zone" => Ok(Fault { zone: (*name).to_owned(), ..fault }),
-        other => Err(format!("\"{}\" is neither \"node\" nor \"zone\"; {FORM}", other.escape_debug())),
+        other => Err(format_err!("\"{}\" is neither \"node\" nor \"zone\"; {FORM}", other.escape_debug())),
     }
 }
 

@@ -5,7 +5,8 @@ use super::{
     hosts::{Hosts, quoted},
     sources::ServiceClient,
 };
-use holdfast_cli::client::{CliClient, ClientError};
+use cluster_core::any_error::{AnyError, Context as _, bail, format_err};
+use holdfast_cli::client::CliClient;
 use holdfast_config::{alerting, workload};
 use holdfast_proto::v1::{
     AlertStatus, ApplyWorkloadsRequest, GetStatusRequest, GetStatusResponse, Health, InstanceState,
@@ -17,7 +18,7 @@ use tokio::time::{Instant, sleep};
 const POLL_EVERY: Duration = Duration::from_millis(25);
 
 /// Calls `check` repeatedly until it returns `Ok`, or fails after `limit`.
-pub async fn until<T, F: Future<Output = Result<T, String>>>(
+pub async fn until<T, F: Future<Output = Result<T, AnyError>>>(
     what: &str,
     limit: Duration,
     mut check: impl FnMut() -> F,
@@ -39,31 +40,31 @@ pub async fn until<T, F: Future<Output = Result<T, String>>>(
 pub async fn status_if_founded(
     address: &str,
     nodes: usize,
-) -> Result<(CliClient, GetStatusResponse), String> {
-    let client = CliClient::connect(address, None, None).await.map_err(|e| e.to_string())?;
+) -> Result<(CliClient, GetStatusResponse), AnyError> {
+    let client = CliClient::connect(address, None, None).await?;
     let status = status(&client).await?;
     // A node gets its lease when it registers.
     let has_joined = |node: &&Node| node.state() == NodeState::Alive && node.lease_epoch != 0;
     let joined = status.nodes.iter().filter(has_joined).count();
     match (&status.leader, status.consistent) {
         (Some(_), true) if joined == nodes => Ok((client, status)),
-        (Some(_), true) => Err(format!("{joined} of {nodes} agents have joined")),
-        _ => Err("there is no leader".into()),
+        (Some(_), true) => Err(format_err!("{joined} of {nodes} agents have joined")),
+        _ => Err(format_err!("there is no leader")),
     }
 }
 
 /// Checks that the leader calls the cluster healthy.
-pub async fn check_health(client: &CliClient) -> Result<(), String> {
+pub async fn check_health(client: &CliClient) -> Result<(), AnyError> {
     let status = status(client).await?;
     if status.consistent && status.health() == Health::Healthy {
         Ok(())
     } else {
-        Err(status.reasons.join(" "))
+        Err(AnyError::msg(status.reasons.join(" ")))
     }
 }
 
-async fn status(client: &CliClient) -> Result<GetStatusResponse, String> {
-    client.get_status(GetStatusRequest {}).await.map_err(|e| e.to_string())
+async fn status(client: &CliClient) -> Result<GetStatusResponse, AnyError> {
+    client.get_status(GetStatusRequest {}).await.map_err(AnyError::from)
 }
 
 /// Applies the sample services and the channel for alerts. Their files stay in the demo's directory, so that the user
@@ -94,10 +95,9 @@ pub async fn apply(
         ApplyWorkloadsRequest { specs, request_id: request_id(), ..ApplyWorkloadsRequest::default() };
     // Requests are repeated, because the leader may change at any time. The request's id makes sure that it is applied
     // once.
-    let describe = |e: ClientError| e.to_string();
-    let apply = || async { client.apply_alerting(alerting.clone()).await.map_err(describe) };
+    let apply = || async { client.apply_alerting(alerting.clone()).await.map_err(AnyError::from) };
     until("the alerting configuration to be accepted", limit, apply).await?;
-    let apply = || async { client.apply_workloads(request.clone()).await.map_err(describe) };
+    let apply = || async { client.apply_workloads(request.clone()).await.map_err(AnyError::from) };
     until("the workloads to be accepted", limit, apply).await?;
     Ok(())
 }
@@ -130,7 +130,7 @@ pub async fn find_placement(
     client: &CliClient,
     hosts: &Hosts,
     service_client: &ServiceClient,
-) -> Result<Placement, String> {
+) -> Result<Placement, AnyError> {
     let status = status(client).await?;
     let running = |name: &str| -> Vec<String> {
         let instances = status.workloads.iter().filter(|w| w.name == name).flat_map(|w| &w.instances);
@@ -141,31 +141,31 @@ pub async fn find_placement(
     };
     let (counter, web) = (running("counter"), running("web"));
     if counter.len() != 1 || web.len() != usize::from(super::REPLICAS) {
-        return Err(format!("{} instances of counter and {} of web run", counter.len(), web.len()));
+        bail!("{} instances of counter and {} of web run", counter.len(), web.len());
     }
     for port in std::iter::once(hosts.counter_port).chain((0..super::REPLICAS).map(|i| hosts.web_port + i)) {
-        service_client.ask(port).await.ok_or_else(|| format!("no answer on port {port}"))?;
+        service_client.ask(port).await.with_context(|| format!("no answer on port {port}"))?;
     }
     Ok(Placement { counter: counter[0].clone(), web })
 }
 
 /// Checks in the ledger that there is one alert about the victim, that it is resolved, and that both notifications were
 /// sent.
-pub async fn check_alert(client: &CliClient, victim: &str) -> Result<(), String> {
+pub async fn check_alert(client: &CliClient, victim: &str) -> Result<(), AnyError> {
     let request = ListAlertsRequest { page_size: 0, page_token: String::new() };
-    let answer = client.list_alerts(request).await.map_err(|e| e.to_string())?;
+    let answer = client.list_alerts(request).await?;
     let is_it = |alert: &holdfast_proto::v1::Alert| {
         alert.alert == "NodeDead" && alert.labels.get("node").is_some_and(|node| node == victim)
     };
     let found: Vec<_> = answer.alerts.iter().filter(|alert| is_it(alert)).collect();
     let [alert] = found.as_slice() else {
-        return Err(format!("the ledger has {} alerts about {victim}, not one", found.len()));
+        bail!("the ledger has {} alerts about {victim}, not one", found.len());
     };
     let unsent = alert.notifications.iter().filter(|n| n.state() != NotificationState::Sent).count();
     match (alert.status(), alert.notifications.len(), unsent) {
         (AlertStatus::Resolved, 2, 0) => Ok(()),
         (status, all, unsent) => {
-            Err(format!("its alert is {status:?} with {unsent} of {all} notifications unsent"))
+            Err(format_err!("its alert is {status:?} with {unsent} of {all} notifications unsent"))
         }
     }
 }

@@ -276,7 +276,7 @@ impl Demo {
                 format!("{firing} firing and {resolved} resolved alerts about {victim} came, not one each");
             return Err(DemoError::Broken(why));
         }
-        let runs = service::stamps(&self.hosts.stamps()).map_err(DemoError::Broken)?;
+        let runs = service::stamps(&self.hosts.stamps()).map_err(|why| DemoError::Broken(why.to_string()))?;
         if let Some(why) = service::overlap(&runs) {
             return Err(DemoError::Broken(format!("two copies of counter: {why}")));
         }

@@ -4,6 +4,7 @@
 //! With a directory for stamps, each run also records from when to when it was alive, by the host's clock. This record
 //! is independent of the agents.
 
+use cluster_core::any_error::{AnyError, Context as _, format_err};
 use holdfast_common::clock;
 use std::{
     ffi::OsString,
@@ -50,15 +51,15 @@ struct Identity {
     generation: u64,
 }
 
-fn run(arguments: &[OsString]) -> Result<(), String> {
+fn run(arguments: &[OsString]) -> Result<(), AnyError> {
     let me = Identity::from_environment()?;
     let port = arguments.first().and_then(|a| a.to_str()?.parse::<u16>().ok());
-    let port = port.and_then(|port| port.checked_add(me.index)).ok_or("the first argument must be a port")?;
+    let port =
+        port.and_then(|port| port.checked_add(me.index)).context("the first argument must be a port")?;
     if let Some(dir) = arguments.get(1) {
-        start_stamping(&me, Path::new(dir))
-            .map_err(|e| format!("can't stamp into {}: {e}", dir.display()))?;
+        start_stamping(&me, Path::new(dir)).with_context(|| format!("can't stamp into {}", dir.display()))?;
     }
-    let listener = bind(port).map_err(|e| format!("can't listen on 127.0.0.1:{port}: {e}"))?;
+    let listener = bind(port).with_context(|| format!("can't listen on 127.0.0.1:{port}"))?;
     println!("{} {} on {}, generation {}", me.workload, me.index, me.node, me.generation);
     for (count, client) in (1_u64..).zip(listener.incoming()) {
         // It is no error if the client has gone away.
@@ -68,18 +69,18 @@ fn run(arguments: &[OsString]) -> Result<(), String> {
 }
 
 impl Identity {
-    fn from_environment() -> Result<Self, String> {
+    fn from_environment() -> Result<Self, AnyError> {
         let variable = |name: &str| {
-            std::env::var(name).map_err(|_| format!("{name} isn't set: only agents start this program"))
+            std::env::var(name).map_err(|_| format_err!("{name} isn't set: only agents start this program"))
         };
         let number = |name: &str| {
             variable(name)?
                 .parse::<u64>()
-                .map_err(|_| format!("{name} isn't a number: only agents start this program"))
+                .map_err(|_| format_err!("{name} isn't a number: only agents start this program"))
         };
         Ok(Self {
             workload: variable("HOLDFAST_WORKLOAD")?,
-            index: u16::try_from(number("HOLDFAST_INDEX")?).map_err(|e| e.to_string())?,
+            index: u16::try_from(number("HOLDFAST_INDEX")?)?,
             instance: variable("HOLDFAST_INSTANCE")?,
             node: variable("HOLDFAST_NODE")?,
             generation: number("HOLDFAST_GENERATION")?,
@@ -151,13 +152,13 @@ fn start_stamping(me: &Identity, dir: &Path) -> io::Result<()> {
 }
 
 /// All stamps in `dir`, sorted by the start of the run.
-pub fn stamps(dir: &Path) -> Result<Vec<Stamp>, String> {
-    let failed = |e: io::Error| format!("the stamps in {} can't be read: {e}", dir.display());
+pub fn stamps(dir: &Path) -> Result<Vec<Stamp>, AnyError> {
+    let failed = |e: io::Error| format_err!("the stamps in {} can't be read: {e}", dir.display());
     let mut all = Vec::new();
     for entry in fs::read_dir(dir).map_err(failed)? {
         let path = entry.map_err(failed)?.path();
         let text = read_stable(&path).map_err(failed)?;
-        all.push(parse(&text).ok_or_else(|| format!("the stamp {} is damaged: {text:?}", path.display()))?);
+        all.push(parse(&text).with_context(|| format!("the stamp {} is damaged: {text:?}", path.display()))?);
     }
     all.sort_by_key(|stamp| stamp.first);
     Ok(all)
@@ -245,6 +246,6 @@ mod tests {
         let later = stamps(dir.path()).unwrap().remove(0);
         assert!(later.last > first.last && later.first == first.first);
         fs::write(dir.path().join("x"), "12 zz").unwrap();
-        assert!(stamps(dir.path()).unwrap_err().contains("damaged"));
+        assert!(stamps(dir.path()).unwrap_err().to_string().contains("damaged"));
     }
 }

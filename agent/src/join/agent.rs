@@ -96,7 +96,7 @@ impl HostAgent {
                 Reason::NotSetUp,
                 format!(
                     "this host's agent (process {}) was started with {setting}, which overrides its file; stop it, or start it \
-                 without that, and run this again",
+                     without that, and run this again",
                     process.as_raw_pid()
                 ),
             ));

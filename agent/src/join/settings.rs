@@ -91,7 +91,7 @@ impl Settings {
                     Reason::NotSetUp,
                     format!(
                         "this host needs a certificate of the cluster: run `holdfast token create --role node` there, and add \
-                     --token TOKEN here. For a cluster without certificates, write insecure = true in {}",
+                         --token TOKEN here. For a cluster without certificates, write insecure = true in {}",
                         self.file.display()
                     ),
                 ));
@@ -103,7 +103,7 @@ impl Settings {
                 Reason::NotSetUp,
                 format!(
                     "{} names certificates in [tls], and the token is of a cluster that makes its own; take [tls] out, or leave \
-                 out the token",
+                     out the token",
                     self.file.display()
                 ),
             ));

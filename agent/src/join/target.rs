@@ -233,7 +233,7 @@ async fn enrol(config: &AgentConfig, node: &StoredIdentity, token: &Token) -> Re
                     Reason::WrongState,
                     format!(
                         "cluster {} has no leader, so it lets no host in, and nothing was changed. `holdfast status` on one of \
-                     its hosts says why, and what to do",
+                         its hosts says why, and what to do",
                         token.cluster
                     ),
                 ));
@@ -314,7 +314,7 @@ async fn check_announced(peers: &Peers, seed: &str, theirs: &DiscoveryMessage) -
         Reason::NotSetUp,
         format!(
             "{name} answers at {seed}, but announces {address}, which this host can't reach ({}). Set listen.advertise in the \
-         agent.toml of {name} to an address that all hosts reach, restart its agent, and run this again",
+             agent.toml of {name} to an address that all hosts reach, restart its agent, and run this again",
             failure.cause
         ),
     ))

@@ -151,7 +151,7 @@ impl Parts {
         let Identity { node, session, name, data_dir, .. } = &self.identity;
         let drained = host_stop::drain(&self.proposer, &self.replica, (*node, name), data_dir).await;
         if let Err(why) = &drained {
-            tracing::error!(why, "this node isn't drained for the drill");
+            tracing::error!(%why, "this node isn't drained for the drill");
         } else {
             tokio::select! {
                 () = sleep(lasts) => {}

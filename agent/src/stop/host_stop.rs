@@ -11,6 +11,7 @@
 use super::shutdown_turn::ShutdownTurn;
 use crate::input::Input;
 use cluster_core::{
+    any_error::AnyError,
     ids::{NodeId, RequestId, SessionId},
     ledger::{Body, Ledger, NodeState, Scheduling},
     shutdown_turn::Turn,
@@ -77,7 +78,7 @@ impl HostStop {
             let drained = drain(&self.proposer, &self.replica, (self.me, &self.name), &self.data_dir);
             match timeout(DRAIN_WRITTEN_WITHIN, drained).await {
                 Ok(Ok(())) => self.await_moves().await,
-                Ok(Err(why)) => tracing::warn!(why, "nothing can be moved; what runs here is stopped"),
+                Ok(Err(why)) => tracing::warn!(%why, "nothing can be moved; what runs here is stopped"),
                 Err(_) => tracing::warn!("no leader answers; what runs here is stopped"),
             }
         }
@@ -93,7 +94,7 @@ impl HostStop {
     }
 
     /// Writes `NodeStops`, and waits until this agent's ledger has it. Then it has those of all earlier hosts, too.
-    async fn announce(&self) -> Result<(), String> {
+    async fn announce(&self) -> Result<(), AnyError> {
         propose(&self.proposer, &self.name, Body::NodeStops { node: self.me }).await?;
         while !self.replica.read(|ledger| ledger.nodes.get(&self.me).is_none_or(|node| node.stops)) {
             sleep(POLL_EVERY).await;
@@ -147,20 +148,20 @@ pub async fn drain(
     replica: &Replica,
     (me, name): (NodeId, &str),
     data_dir: &Path,
-) -> Result<(), String> {
+) -> Result<(), AnyError> {
     let scheduling = replica.read(|ledger| ledger.nodes.get(&me).map(|node| node.scheduling));
     // A quarantined node is marked, too: otherwise nothing would lift its drain.
     if matches!(scheduling, Some(Scheduling::Eligible | Scheduling::Quarantined)) {
         let path = data_dir.join(MARK);
         let marked = tokio::task::spawn_blocking(move || files::replace(&path, &[])).await;
-        marked.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
+        marked??;
     }
     propose(proposer, name, Body::NodeDraining { node: me }).await
 }
 
-async fn propose(proposer: &Proposer, name: &str, body: Body) -> Result<(), String> {
+async fn propose(proposer: &Proposer, name: &str, body: Body) -> Result<(), AnyError> {
     let written = proposer.propose(format!("node:{name}").into(), RequestId(rand::random()), body).await;
-    written.map(|_| ()).map_err(|error| error.to_string())
+    written.map(|_| ()).map_err(AnyError::from)
 }
 
 /// Lifts the drain of an earlier stop, once this session of the node is in the ledger.
@@ -184,7 +185,7 @@ pub async fn undrain(
         }
     }
     while let Err(why) = propose(&proposer, &name, Body::NodeUndrained { node: me }).await {
-        tracing::debug!(why, "the drain of the last stop isn't lifted yet");
+        tracing::debug!(%why, "the drain of the last stop isn't lifted yet");
         sleep(UNDRAIN_AGAIN).await;
     }
     files::remove(&path)

@@ -12,6 +12,7 @@ use super::{
     measured, selector,
 };
 use crate::{
+    any_error::{AnyError, bail, format_err},
     ledger::{Alert, Over, Severity},
     limits::CONDITION_BYTES,
     text::Text,
@@ -63,7 +64,7 @@ impl Condition {
     ///
     /// # Errors
     /// A sentence that says what is wrong, with the position of a syntax error.
-    pub fn compile(text: &str) -> Result<Self, String> {
+    pub fn compile(text: &str) -> Result<Self, AnyError> {
         Self::compile_and_test(text, &Facts::of(&sample()), Some(rank_of))
     }
 
@@ -71,7 +72,7 @@ impl Condition {
     ///
     /// # Errors
     /// A sentence that says what is wrong, with the position of a syntax error.
-    pub fn of_rule(text: &str, over: Over) -> Result<Self, String> {
+    pub fn of_rule(text: &str, over: Over) -> Result<Self, AnyError> {
         let mut condition = Self::compile_and_test(text, &facts::sample(over), None)?;
         // Exported and predicted values are numbers, too.
         let mut sample = facts::sample(over);
@@ -83,9 +84,10 @@ impl Condition {
         }
         condition.holds(&sample)?;
         match expression::never_equal(&mut condition.expression, &|name| measured::is_number(over, name)) {
-            Some(name) => {
-                Err(format!("{} is a number: compare it with one, such as 0", measured::as_written(&name)))
-            }
+            Some(name) => Err(format_err!(
+                "{} is a number: compare it with one, such as 0",
+                measured::as_written(&name)
+            )),
             None => Ok(condition),
         }
     }
@@ -94,7 +96,7 @@ impl Condition {
     ///
     /// # Errors
     /// A sentence that says what is wrong, with the position of a syntax error.
-    pub fn of_place(text: &str) -> Result<Self, String> {
+    pub fn of_place(text: &str) -> Result<Self, AnyError> {
         Self::compile_and_test(text, &facts::of_place(&facts::sample_node()), None)
     }
 
@@ -102,9 +104,9 @@ impl Condition {
         text: &str,
         sample: &Facts,
         rank: Option<fn(&str) -> Option<i64>>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, AnyError> {
         if text.trim().is_empty() || text.len() > CONDITION_BYTES {
-            return Err(format!("a condition has 1 to {CONDITION_BYTES} bytes"));
+            bail!("a condition has 1 to {CONDITION_BYTES} bytes");
         }
         let rewritten = selector::to_cel(text);
         let text = rewritten.as_deref().unwrap_or(text);
@@ -113,17 +115,17 @@ impl Condition {
             Ok(Ok(program)) => program,
             Ok(Err(errors)) => {
                 let Some(first) = errors.errors.first() else {
-                    return Err("it has a syntax error".to_owned());
+                    bail!("it has a syntax error");
                 };
                 let what = plain_words(first.msg.lines().next().unwrap_or_default());
                 let (line, column) = (first.pos.0.max(1), first.pos.1.max(1));
-                return Err(format!("it has a syntax error at line {line}, column {column}: {what}"));
+                bail!("it has a syntax error at line {line}, column {column}: {what}");
             }
-            Err(_) => return Err("the parser failed on it; write it in a simpler way".to_owned()),
+            Err(_) => bail!("the parser failed on it; write it in a simpler way"),
         };
         let mut expression = program.expression().clone();
         if expression::is_too_deep(&mut expression) {
-            return Err("it nests macros such as exists three deep; join several by && or ||".to_owned());
+            bail!("it nests macros such as exists three deep; join several by && or ||");
         }
         let comparisons = expression::comparisons(&expression);
         expression::rewrite(&mut expression, rank);
@@ -131,7 +133,7 @@ impl Condition {
         match condition.holds(sample) {
             Ok(_) => Ok(condition),
             Err(why) => {
-                let call = expression::wrong_call(&mut condition.expression.clone()).map(str::to_owned);
+                let call = expression::wrong_call(&mut condition.expression.clone()).map(AnyError::msg);
                 Err(call.or(condition.check_expressions().err()).unwrap_or(why))
             }
         }
@@ -157,9 +159,9 @@ impl Condition {
     ///
     /// # Errors
     /// A sentence about a regular expression that can't be used.
-    pub fn check_expressions(&self) -> Result<(), String> {
+    pub fn check_expressions(&self) -> Result<(), AnyError> {
         let expressions = &self.comparisons.expressions;
-        expressions.iter().try_for_each(|text| check_expression(text).map_err(|why| why.to_string()))
+        expressions.iter().try_for_each(|text| check_expression(text).map_err(AnyError::from))
     }
 
     #[must_use]
@@ -174,7 +176,7 @@ impl Condition {
             return true;
         }
         let Some(alerts) = self.alerts_to_try() else { return true };
-        alerts.iter().any(|alert| self.holds(&Facts::of(alert)) != Ok(false))
+        alerts.iter().any(|alert| !matches!(self.holds(&Facts::of(alert)), Ok(false)))
     }
 
     /// Alerts with all combinations of label values: those that the condition names, an absent one, and one that it
@@ -224,7 +226,7 @@ impl Condition {
     ///
     /// # Errors
     /// A sentence: the condition can't be evaluated, or its result is neither true nor false. It counts as false then.
-    pub fn holds(&self, facts: &Facts) -> Result<bool, String> {
+    pub fn holds(&self, facts: &Facts) -> Result<bool, AnyError> {
         self.evaluate(facts).map(|result| result == Some(true))
     }
 
@@ -232,10 +234,10 @@ impl Condition {
     ///
     /// # Errors
     /// Like `holds`.
-    pub fn evaluate(&self, facts: &Facts) -> Result<Option<bool>, String> {
+    pub fn evaluate(&self, facts: &Facts) -> Result<Option<bool>, AnyError> {
         match catch_unwind(AssertUnwindSafe(|| facts.context.resolve(&self.expression))) {
             Ok(Ok(Value::Bool(result))) => Ok(Some(result)),
-            Ok(Ok(other)) => Err(format!("it is {}, neither true nor false", other.type_of())),
+            Ok(Ok(other)) => Err(format_err!("it is {}, neither true nor false", other.type_of())),
             Ok(Err(ExecutionError::NoSuchKey(_))) => Ok(Some(false)),
             Ok(Err(ExecutionError::UndeclaredReference(name))) => {
                 measured::check_variable(&name, facts.variables).map(|()| None)
@@ -245,11 +247,11 @@ impl Condition {
             Ok(Err(
                 ExecutionError::UnsupportedBinaryOperator(_, Value::Float(_), Value::Int(whole))
                 | ExecutionError::UnsupportedBinaryOperator(_, Value::Int(whole), Value::Float(_)),
-            )) => {
-                Err(format!("it calculates with a fraction and a whole number; write {whole}.0 for {whole}"))
-            }
-            Ok(Err(why)) => Err(why.to_string().lines().next().unwrap_or_default().to_owned()),
-            Err(_) => Err("it can't be evaluated".to_owned()),
+            )) => Err(format_err!(
+                "it calculates with a fraction and a whole number; write {whole}.0 for {whole}"
+            )),
+            Ok(Err(why)) => bail!("{}", why.to_string().lines().next().unwrap_or_default()),
+            Err(_) => Err(format_err!("it can't be evaluated")),
         }
     }
 }
@@ -360,7 +362,7 @@ mod tests {
             ("node.size() > 0 | true", "write || "),
             ("node.size() > 0 && alert == ‘NodeDead’", "straight quotes"),
         ] {
-            let error = Condition::compile(text).err().unwrap();
+            let error = Condition::compile(text).err().unwrap().to_string();
             assert!(error.contains(advice), "{text}: {error}");
         }
     }
@@ -385,7 +387,7 @@ mod tests {
         assert!(!holds("severity != 'critical'"));
         let posted = Alert { labels: [("severity".to_owned(), "page".to_owned())].into(), ..sample() };
         let condition = Condition::compile("labels.severity == 'page' && severity == critical").unwrap();
-        assert_eq!(condition.holds(&Facts::of(&posted)), Ok(true));
+        assert!(condition.holds(&Facts::of(&posted)).unwrap());
     }
 
     #[test]
@@ -398,10 +400,10 @@ mod tests {
             holds("node.matches(labels.zone + '|n1')"),
             "an expression that isn't a literal isn't translated"
         );
-        let wrong = Condition::compile("node.matches('n(')").unwrap_err();
+        let wrong = Condition::compile("node.matches('n(')").unwrap_err().to_string();
         assert_eq!(wrong, "\"n(\" isn't a regular expression that can be used: unclosed group");
         let hidden = Condition::compile("severity == info && node.matches('(?=n)')").unwrap();
-        assert!(hidden.check_expressions().unwrap_err().contains("look-around"));
+        assert!(hidden.check_expressions().unwrap_err().to_string().contains("look-around"));
     }
 
     #[test]
@@ -454,17 +456,17 @@ mod tests {
         let result = |text: &str| Condition::compile(text).unwrap().evaluate(&Facts::of(&sample()));
         for operator in ["<", "<=", ">", ">="] {
             for text in [format!("0.0 / 0.0 {operator} 1"), format!("!(0.5 {operator} 0.0 / 0.0)")] {
-                assert_eq!(result(&text), Ok(None), "{text}");
+                assert_eq!(result(&text).unwrap(), None, "{text}");
             }
         }
-        assert_eq!(result("[0.0 / 0.0].exists(ratio, ratio > 0.5)"), Ok(None));
-        assert_eq!(result("0.0 / 0.0 > 0.5 || 1.0 / 0.0 > 0.5"), Ok(Some(true)));
-        assert_eq!(result("0.0 / 0.0 > 0.5 && node < 'a'"), Ok(Some(false)));
+        assert_eq!(result("[0.0 / 0.0].exists(ratio, ratio > 0.5)").unwrap(), None);
+        assert_eq!(result("0.0 / 0.0 > 0.5 || 1.0 / 0.0 > 0.5").unwrap(), Some(true));
+        assert_eq!(result("0.0 / 0.0 > 0.5 && node < 'a'").unwrap(), Some(false));
     }
 
     #[test]
     fn an_error_is_one_sentence_with_its_position() {
-        let wrong = |text: &str| Condition::compile(text).unwrap_err();
+        let wrong = |text: &str| Condition::compile(text).unwrap_err().to_string();
         assert!(wrong("alert == ").contains("line 1, column"), "{}", wrong("alert == "));
         assert!(wrong("alert ==\n  && true").contains("line 2"), "{}", wrong("alert ==\n  && true"));
         assert!(wrong("alart == 'x'").contains("\"alart\" isn't known"));

@@ -2,6 +2,7 @@
 //! this build, so every leader gets the same result.
 
 use crate::{
+    any_error::{AnyError, format_err},
     ledger::{Schedule, Weekday},
     time::WallTime,
 };
@@ -26,9 +27,9 @@ pub fn is_time_zone(name: &str) -> bool {
 impl Hours {
     /// # Errors
     /// A sentence: there is no such time zone.
-    pub fn of(schedule: &Schedule) -> Result<Self, String> {
+    pub fn of(schedule: &Schedule) -> Result<Self, AnyError> {
         let zone = TimeZoneDatabase::bundled().get(&schedule.timezone).map_err(|_| {
-            format!("there is no time zone \"{}\"; name one like Asia/Shanghai", schedule.timezone)
+            format_err!("there is no time zone \"{}\"; name one like Asia/Shanghai", schedule.timezone)
         })?;
         Ok(Self { zone, schedule: schedule.clone() })
     }
@@ -214,6 +215,6 @@ mod tests {
         assert!(morning.include(at("2024-03-30T08:30:00Z")) && !morning.include(at("2024-03-31T08:30:00Z")));
         assert!(morning.include(at("2024-03-31T07:30:00Z")));
         let schedule = Schedule { timezone: "Mars/Base".into(), ..Schedule::default() };
-        assert!(Hours::of(&schedule).unwrap_err().contains("Mars/Base"));
+        assert!(Hours::of(&schedule).unwrap_err().to_string().contains("Mars/Base"));
     }
 }

@@ -68,7 +68,7 @@ fn expression(matcher: &Matcher) -> Result<Option<Regex>, BadExpression> {
 /// Compiles an expression in RE2's syntax that must match the whole value.
 pub(super) fn whole(value: &str) -> Result<Regex, BadExpression> {
     let bad = |why: String| BadExpression { value: value.to_owned(), why };
-    let text = re2::translate(value).map_err(bad)?;
+    let text = re2::translate(value).map_err(|why| bad(why.to_string()))?;
     let build = |text: &str| RegexBuilder::new(text).size_limit(REGEX_BYTES).build();
     let anchored = build(&format!("^(?:{text})$"));
     // Within the brackets, "a)|(b" is valid but means something else, and an error may be about the brackets.
@@ -84,7 +84,7 @@ pub(super) fn whole(value: &str) -> Result<Regex, BadExpression> {
 /// The expression can't be used.
 pub(super) fn check_expression(value: &str) -> Result<(), BadExpression> {
     let bad = |why: String| BadExpression { value: value.to_owned(), why };
-    let text = re2::translate(value).map_err(bad)?;
+    let text = re2::translate(value).map_err(|why| bad(why.to_string()))?;
     Regex::new(&text).map(drop).map_err(|why| bad(cause(&why)))
 }
 

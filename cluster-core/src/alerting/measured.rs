@@ -8,6 +8,7 @@
 
 use super::{condition::Condition, facts, selector::Selector};
 use crate::{
+    any_error::{AnyError, bail, format_err},
     ledger::{Over, Rule},
     limits::SENTENCE_BYTES,
     metrics::{Metric, Scope},
@@ -114,15 +115,15 @@ pub(super) fn selector(variable: &str) -> Option<Selector> {
 ///
 /// # Errors
 /// A sentence about a label that can't be used.
-pub(super) fn check_labels(variable: &str) -> Result<(), String> {
+pub(super) fn check_labels(variable: &str) -> Result<(), AnyError> {
     let Some(selector) = selector(variable).filter(|selector| !selector.labels.is_empty()) else {
         return Ok(());
     };
     if variable.len() > VARIABLE_BYTES {
         let surplus = variable.len() - VARIABLE_BYTES;
-        return Err(format!("shorten the labels of metric('{}') by {surplus} bytes", selector.name));
+        bail!("shorten the labels of metric('{}') by {surplus} bytes", selector.name);
     }
-    selector.matchers().map(drop).map_err(|why| why.to_string())
+    selector.matchers().map(drop).map_err(AnyError::from)
 }
 
 /// Whether a variable stands for a call of `predict` or `metric`.
@@ -148,25 +149,25 @@ pub(super) fn as_written(variable: &str) -> String {
 ///
 /// # Errors
 /// A sentence: there is no such variable.
-pub(super) fn check_variable(variable: &str, known: &[&str]) -> Result<(), String> {
+pub(super) fn check_variable(variable: &str, known: &[&str]) -> Result<(), AnyError> {
     if let Some(what) = mistake(variable) {
-        return Err(what.to_owned());
+        bail!("{what}");
     }
     if variable.starts_with(EXPORTED) {
         let over_workloads = known.contains(&"restarts");
         return if over_workloads {
             Ok(())
         } else {
-            Err("metric(…) is only known of workloads".to_owned())
+            Err(format_err!("metric(…) is only known of workloads"))
         };
     }
     let metric = variable.split(PREDICTED).next().unwrap_or(variable);
     let scope = if known.contains(&"restarts") { Scope::Instance } else { Scope::Host };
     if known.contains(&metric) {
         return match variable.contains(PREDICTED) && Metric::find(scope, metric).is_none() {
-            true => {
-                Err(format!("{metric} has no trend; predict needs a measured value, such as disk_percent"))
-            }
+            true => Err(format_err!(
+                "{metric} has no trend; predict needs a measured value, such as disk_percent"
+            )),
             false => Ok(()),
         };
     }
@@ -175,7 +176,7 @@ pub(super) fn check_variable(variable: &str, known: &[&str]) -> Result<(), Strin
         || format!("there are {}", known.iter().take(NAMED).copied().collect::<Vec<_>>().join(", ")),
         |near| format!("did you mean {near}?"),
     );
-    Err(format!("\"{metric}\" isn't known; {near}"))
+    Err(format_err!("\"{metric}\" isn't known; {near}"))
 }
 
 /// Variables that a message names.
@@ -274,12 +275,13 @@ mod tests {
             "predict('disk_percent', '4h') > 1",
             "predict(disk_percent) > 1",
         ] {
-            let error = Condition::of_rule(wrong, Over::Nodes).unwrap_err();
+            let error = Condition::of_rule(wrong, Over::Nodes).unwrap_err().to_string();
             assert!(error.contains("predict(disk_percent, '4h')"), "{wrong}: {error}");
         }
         assert!(
             Condition::of_rule("predict(disc_percent, '4h') > 1", Over::Nodes)
                 .unwrap_err()
+                .to_string()
                 .contains("disc_percent")
         );
         for (wrong, why) in [
@@ -288,15 +290,26 @@ mod tests {
             ("memory_percent == 'full'", "is a number"),
             ("metric('x') == true", "metric('x') is a number"),
         ] {
-            let error = Condition::of_rule(wrong, Over::Workloads).unwrap_err();
+            let error = Condition::of_rule(wrong, Over::Workloads).unwrap_err().to_string();
             assert!(error.contains(why), "{wrong}: {error}");
         }
-        let error = Condition::of_rule("clock_synchronized == false", Over::Nodes).unwrap_err();
+        let error = Condition::of_rule("clock_synchronized == false", Over::Nodes).unwrap_err().to_string();
         assert!(error.contains("is a number"), "{error}");
-        let error = Condition::of_rule("predict(state, '4h') == 'dead'", Over::Nodes).unwrap_err();
+        let error =
+            Condition::of_rule("predict(state, '4h') == 'dead'", Over::Nodes).unwrap_err().to_string();
         assert!(error.contains("has no trend"), "{error}");
-        assert!(Condition::of_rule("metric('x') > 1", Over::Nodes).unwrap_err().contains("of workloads"));
-        assert!(Condition::of_rule("metric(x) > 1", Over::Workloads).unwrap_err().contains("in quotes"));
+        assert!(
+            Condition::of_rule("metric('x') > 1", Over::Nodes)
+                .unwrap_err()
+                .to_string()
+                .contains("of workloads")
+        );
+        assert!(
+            Condition::of_rule("metric(x) > 1", Over::Workloads)
+                .unwrap_err()
+                .to_string()
+                .contains("in quotes")
+        );
     }
 
     #[test]

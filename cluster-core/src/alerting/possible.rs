@@ -77,7 +77,7 @@ pub fn can_hold(condition: &Condition, over: Over) -> bool {
             facts.context.add_variable_from_value(variable.clone(), value);
             number /= values.len();
         }
-        condition.holds(&facts) != Ok(false)
+        !matches!(condition.holds(&facts), Ok(false))
     })
 }
 

@@ -5,6 +5,8 @@
 //! and `\b`, which match only ASCII in RE2. What RE2 rejects is passed on unchanged, and the crate decides whether it
 //! is valid. Not here: compiling.
 
+use crate::any_error::{AnyError, bail};
+
 /// Names that can stand in `[[:alpha:]]`.
 const ASCII_CLASSES: [&str; 14] = [
     "alnum", "alpha", "ascii", "blank", "cntrl", "digit", "graph", "lower", "print", "punct", "space",
@@ -15,7 +17,7 @@ const ASCII_CLASSES: [&str; 14] = [
 ///
 /// # Errors
 /// A sentence, if RE2 rejects the expression but the crate would accept it with another meaning.
-pub fn translate(text: &str) -> Result<String, String> {
+pub fn translate(text: &str) -> Result<String, AnyError> {
     let mut reader = Reader { rest: text, out: String::with_capacity(text.len()) };
     while let Some(next) = reader.rest.chars().next() {
         match next {
@@ -91,7 +93,7 @@ impl Reader<'_> {
     }
 
     /// Translates a class, from `[` to its `]`. An unclosed class is passed on unchanged.
-    fn class(&mut self) -> Result<(), String> {
+    fn class(&mut self) -> Result<(), AnyError> {
         let mut rest = &self.rest[1..];
         let mut out = "[".to_owned();
         if let Some(after) = rest.strip_prefix('^') {
@@ -111,7 +113,7 @@ impl Reader<'_> {
             if let Some((name, after)) = rest.strip_prefix("[:").and_then(|inner| inner.split_once(":]")) {
                 if !ASCII_CLASSES.contains(&name.trim_start_matches('^')) {
                     let name = name.escape_debug();
-                    return Err(format!("there is no class [:{name}:]; write one like [:alpha:]"));
+                    bail!("there is no class [:{name}:]; write one like [:alpha:]");
                 }
                 out.push_str(&format!("[:{name}:]"));
                 rest = after;
@@ -315,6 +317,6 @@ mod tests {
             let translated = translate(wrong).unwrap();
             assert!(regex::Regex::new(&translated).is_err(), "{wrong} became {translated}");
         }
-        assert!(translate("[[:aplha:]]").unwrap_err().contains("no class [:aplha:]"));
+        assert!(translate("[[:aplha:]]").unwrap_err().to_string().contains("no class [:aplha:]"));
     }
 }

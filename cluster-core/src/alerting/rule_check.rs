@@ -92,7 +92,7 @@ impl RuleCheck {
 
 /// Whether the condition can hold for a subject of which only the fixed variables are known.
 fn may_hold(condition: &Condition, facts: &Facts) -> bool {
-    condition.evaluate(facts) != Ok(Some(false))
+    !matches!(condition.evaluate(facts), Ok(Some(false)))
 }
 
 fn no_node(ledger: &Ledger, condition: &Condition) -> Text {

@@ -253,7 +253,7 @@ mod tests {
             ("stopped && metric('a', b='(') > 1", "unclosed group"),
             (&long, "shorten"),
         ] {
-            let error = Condition::of_rule(wrong, Over::Workloads).unwrap_err();
+            let error = Condition::of_rule(wrong, Over::Workloads).unwrap_err().to_string();
             assert!(error.contains(why), "{wrong}: {error}");
         }
     }

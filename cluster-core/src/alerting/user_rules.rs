@@ -9,6 +9,7 @@
 
 use super::{condition::Condition, facts, rules::BUILT_IN};
 use crate::{
+    any_error::{AnyError, Context as _, bail, format_err},
     ids::NodeId,
     ledger::{Alert, Body, Ledger, Over, Rule},
     limits::{LABELS_MAX, SENTENCE_BYTES, clip},
@@ -69,24 +70,22 @@ pub struct UserRules {
 ///
 /// # Errors
 /// A sentence that can follow the rule's name or position.
-pub fn check_rule(rule: &Rule) -> Result<(), String> {
+pub fn check_rule(rule: &Rule) -> Result<(), AnyError> {
     check_rule_name(&rule.name)?;
     if rule.labels.len() > RULE_LABELS_MAX {
         let count = rule.labels.len();
-        return Err(format!("it has {count} labels; at most {RULE_LABELS_MAX} are allowed"));
+        bail!("it has {count} labels; at most {RULE_LABELS_MAX} are allowed");
     }
-    Condition::of_rule(&rule.condition, rule.over)
-        .map(|_| ())
-        .map_err(|why| format!("the condition is wrong: {why}"))
+    Condition::of_rule(&rule.condition, rule.over).map(|_| ()).context("the condition is wrong")
 }
 
 /// Whether a rule can have this name.
 ///
 /// # Errors
 /// A sentence that can follow the rule's name or position.
-pub fn check_rule_name(name: &str) -> Result<(), String> {
+pub fn check_rule_name(name: &str) -> Result<(), AnyError> {
     match BUILT_IN.contains(&name) {
-        true => Err(format!("\"{name}\" is the name of a built-in alert; choose another name")),
+        true => Err(format_err!("\"{name}\" is the name of a built-in alert; choose another name")),
         false => Ok(()),
     }
 }

@@ -31,7 +31,7 @@ pub fn fulfils(require: &str, node: &Node) -> bool {
         compiled.insert(require.to_owned(), new.clone());
         new
     });
-    condition.is_some_and(|condition| condition.holds(&facts::of_place(node)) == Ok(true))
+    condition.is_some_and(|condition| matches!(condition.holds(&facts::of_place(node)), Ok(true)))
 }
 
 /// Whether the slot belongs to a node on which the workload isn't wanted. An instance that still runs there is wanted

@@ -19,7 +19,7 @@ pub use storage::{WithIds, for_level, with_ids};
 pub use template::{Template, fill, value_count};
 pub use values::ToText;
 
-use crate::{limits::clip, time::span};
+use crate::{any_error::AnyError, limits::clip, time::span};
 use catalogue::general;
 use core::{borrow::Borrow, cmp::Ordering, fmt, ops::Deref};
 use encoding::Kind;
@@ -167,6 +167,12 @@ impl Text {
 impl From<String> for Text {
     fn from(english: String) -> Self {
         Self { english, code: String::new() }
+    }
+}
+
+impl From<AnyError> for Text {
+    fn from(error: AnyError) -> Self {
+        error.to_string().into()
     }
 }
 

@@ -4,6 +4,7 @@
 
 use cluster_core::{
     alerting::{Condition, VARIABLES, is_time_zone},
+    any_error::AnyError,
     ledger::Over,
     limits::CONDITION_BYTES,
 };
@@ -25,6 +26,12 @@ pub enum ConditionError {
     Invalid(String),
 }
 
+impl From<AnyError> for ConditionError {
+    fn from(why: AnyError) -> Self {
+        Self::Invalid(why.to_string())
+    }
+}
+
 /// This build has no time zone with this name. The message follows the time zone's place.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -39,11 +46,11 @@ pub struct UnknownTimeZone(String);
 /// The condition is invalid.
 pub fn check_condition(text: &str) -> Result<(), ConditionError> {
     check_size(text, "severity >= warning")?;
-    let condition = Condition::compile(text).map_err(ConditionError::Invalid)?;
+    let condition = Condition::compile(text)?;
     if let Some(name) = condition.unknown_name(text) {
         return Err(ConditionError::UnknownName { name });
     }
-    condition.check_expressions().map_err(ConditionError::Invalid)
+    Ok(condition.check_expressions()?)
 }
 
 /// Checks a rule's condition, which is over nodes or workloads.
@@ -56,7 +63,7 @@ pub fn check_rule_condition(text: &str, over: Over) -> Result<(), ConditionError
         Over::Workloads => "running < desired",
     };
     check_size(text, like)?;
-    Condition::of_rule(text, over).and_then(|rule| rule.check_expressions()).map_err(ConditionError::Invalid)
+    Ok(Condition::of_rule(text, over)?.check_expressions()?)
 }
 
 fn check_size(text: &str, like: &'static str) -> Result<(), ConditionError> {

@@ -8,6 +8,7 @@ use super::super::{
     wording::shorten,
 };
 use cluster_core::{
+    any_error::{AnyError, format_err},
     ledger::{AlertingConfig, Channel, SecretRef, Setting},
     time::WallTime,
 };
@@ -325,7 +326,7 @@ fn readable_by_all(path: &str) -> bool {
 }
 
 /// Looks for a program as starting it would: a path as it is, and a bare name in PATH.
-fn find_program(program: &str, path: Option<String>) -> Result<(), String> {
+fn find_program(program: &str, path: Option<String>) -> Result<(), AnyError> {
     const ANYBODY_RUNS: u32 = 0o111;
     let state = |candidate: &Path| match fs::metadata(candidate) {
         Ok(found) if !found.is_file() => Some(false),
@@ -335,15 +336,15 @@ fn find_program(program: &str, path: Option<String>) -> Result<(), String> {
     if program.contains('/') {
         return match state(Path::new(program)) {
             Some(true) => Ok(()),
-            Some(false) => Err(format!("{program} can't be run: it isn't an executable file")),
-            None => Err(format!("there is no program {program} on this host")),
+            Some(false) => Err(format_err!("{program} can't be run: it isn't an executable file")),
+            None => Err(format_err!("there is no program {program} on this host")),
         };
     }
     let path = path.unwrap_or_default();
     let found = |directory: &str| state(&PathBuf::from(directory).join(program)) == Some(true);
     match path.split(':').filter(|directory| !directory.is_empty()).any(found) {
         true => Ok(()),
-        false => Err(format!("there is no program {program} in this environment's PATH")),
+        false => Err(format_err!("there is no program {program} in this environment's PATH")),
     }
 }
 

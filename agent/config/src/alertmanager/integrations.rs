@@ -8,6 +8,7 @@ use super::{
     yaml::{Node, Value},
 };
 use crate::{alerting::TIMEOUT_MS, duration};
+use cluster_core::any_error::{AnyError, Context as _, bail, format_err};
 use std::{collections::BTreeMap, path::Path};
 
 #[derive(Clone, Debug)]
@@ -38,7 +39,7 @@ pub struct Kind {
     pub suffix: &'static str,
     /// The keys that `read` translates or adds notes about.
     pub known: &'static [&'static str],
-    pub read: fn(&Config<'_>, &mut Notes) -> Result<Settings, String>,
+    pub read: fn(&Config<'_>, &mut Notes) -> Result<Settings, AnyError>,
     /// The advice in notes about all other keys.
     pub others: &'static str,
     pub connection: Connection,
@@ -198,8 +199,8 @@ impl Config<'_> {
     }
 }
 
-fn needed(setting: Option<Setting>, key: &str) -> Result<Setting, String> {
-    setting.ok_or_else(|| format!("it has no {key}, and `global` has none either"))
+fn needed(setting: Option<Setting>, key: &str) -> Result<Setting, AnyError> {
+    setting.with_context(|| format!("it has no {key}, and `global` has none either"))
 }
 
 pub fn is_template(text: &str) -> bool {
@@ -210,12 +211,12 @@ fn split(text: &str) -> Vec<String> {
     text.split(',').map(|part| part.trim().to_owned()).filter(|part| !part.is_empty()).collect()
 }
 
-fn email(config: &Config<'_>, notes: &mut Notes) -> Result<Settings, String> {
-    let smarthost = config.text("smarthost", "smtp_smarthost").ok_or("it has no smarthost")?;
-    let (host, port) = smarthost.rsplit_once(':').ok_or("its smarthost has no port")?;
-    let port: u16 = port.parse().map_err(|_| "the port of its smarthost isn't a number")?;
-    let from = config.text("from", "smtp_from").ok_or("it has no from")?;
-    let to = config.text("to", "").ok_or("it has no to")?;
+fn email(config: &Config<'_>, notes: &mut Notes) -> Result<Settings, AnyError> {
+    let smarthost = config.text("smarthost", "smtp_smarthost").context("it has no smarthost")?;
+    let (host, port) = smarthost.rsplit_once(':').context("its smarthost has no port")?;
+    let port: u16 = port.parse().map_err(|_| format_err!("the port of its smarthost isn't a number"))?;
+    let from = config.text("from", "smtp_from").context("it has no from")?;
+    let to = config.text("to", "").context("it has no to")?;
     let is_required = config.text("require_tls", "smtp_require_tls").is_none_or(|text| is_true(&text));
     let is_implicit = config.text("force_implicit_tls", "smtp_force_implicit_tls");
     let tls = match (is_implicit.map_or(port == 465, |text| is_true(&text)), is_required) {
@@ -268,33 +269,33 @@ fn mail_login(config: &Config<'_>, notes: &mut Notes) -> Settings {
     }
 }
 
-fn slack(config: &Config<'_>, _: &mut Notes) -> Result<Settings, String> {
+fn slack(config: &Config<'_>, _: &mut Notes) -> Result<Settings, AnyError> {
     let url = needed(config.secret("api_url", "slack_api_url"), "api_url")?;
     if matches!(&url, Setting::Secret(ImportedSecret::Written(url)) if url.contains("chat.postMessage")) {
-        return Err("it posts with a bot's token, and Holdfast with an incoming webhook".to_owned());
+        bail!("it posts with a bot's token, and Holdfast with an incoming webhook");
     }
     Ok(vec![("url", url)])
 }
 
-fn chat_webhook(config: &Config<'_>, _: &mut Notes) -> Result<Settings, String> {
-    Ok(vec![("url", config.secret("webhook_url", "").ok_or("it has no webhook_url")?)])
+fn chat_webhook(config: &Config<'_>, _: &mut Notes) -> Result<Settings, AnyError> {
+    Ok(vec![("url", config.secret("webhook_url", "").context("it has no webhook_url")?)])
 }
 
-fn telegram(config: &Config<'_>, _: &mut Notes) -> Result<Settings, String> {
+fn telegram(config: &Config<'_>, _: &mut Notes) -> Result<Settings, AnyError> {
     let mut settings = vec![
         ("bot_token", needed(config.secret("bot_token", "telegram_bot_token"), "bot_token")?),
-        ("chat_id", Setting::Text(config.text("chat_id", "").ok_or("it has no chat_id")?)),
+        ("chat_id", Setting::Text(config.text("chat_id", "").context("it has no chat_id")?)),
     ];
     // 0 means no topic.
     if let Some(topic) = config.text("message_thread_id", "").filter(|topic| topic != "0") {
-        let topic = topic.parse().map_err(|_| "its message_thread_id isn't a number")?;
+        let topic = topic.parse().map_err(|_| format_err!("its message_thread_id isn't a number"))?;
         settings.push(("message_thread_id", Setting::Number(topic)));
     }
     settings.extend(config.text("api_url", "telegram_api_url").map(|url| ("url", Setting::Address(url))));
     Ok(settings)
 }
 
-fn pagerduty(config: &Config<'_>, notes: &mut Notes) -> Result<Settings, String> {
+fn pagerduty(config: &Config<'_>, notes: &mut Notes) -> Result<Settings, AnyError> {
     let key = config.secret("routing_key", "").or_else(|| {
         let older = config.secret("service_key", "")?;
         let what = "pagerduty_configs: service_key belongs to an integration for version 1 of the Events API";
@@ -310,7 +311,7 @@ fn pagerduty(config: &Config<'_>, notes: &mut Notes) -> Result<Settings, String>
     Ok(settings)
 }
 
-fn opsgenie(config: &Config<'_>, notes: &mut Notes) -> Result<Settings, String> {
+fn opsgenie(config: &Config<'_>, notes: &mut Notes) -> Result<Settings, AnyError> {
     let mut settings = vec![("api_key", needed(config.secret("api_key", "opsgenie_api_key"), "api_key")?)];
     settings.extend(config.text("api_url", "opsgenie_api_url").map(|url| ("url", Setting::Address(url))));
     if let Some(Value::List(responders)) = config.node.get("responders").map(|node| &node.value) {
@@ -328,7 +329,7 @@ fn opsgenie(config: &Config<'_>, notes: &mut Notes) -> Result<Settings, String> 
             })
         };
         let responders: Option<Vec<Vec<String>>> = responders.iter().map(|node| responder(node)).collect();
-        let responders = responders.ok_or("a responder is a template, or has an id in place of a name")?;
+        let responders = responders.context("a responder is a template, or has an id in place of a name")?;
         settings.push(("responders", Setting::Texts(responders.concat())));
     }
     let tags = config.text("tags", "").map(|tags| split(&tags)).unwrap_or_default();
@@ -345,8 +346,8 @@ fn opsgenie(config: &Config<'_>, notes: &mut Notes) -> Result<Settings, String> 
     Ok(settings)
 }
 
-fn victorops(config: &Config<'_>, _: &mut Notes) -> Result<Settings, String> {
-    let routing_key = config.text("routing_key", "").ok_or("it has no routing_key")?;
+fn victorops(config: &Config<'_>, _: &mut Notes) -> Result<Settings, AnyError> {
+    let routing_key = config.text("routing_key", "").context("it has no routing_key")?;
     let mut settings = vec![
         ("api_key", needed(config.secret("api_key", "victorops_api_key"), "api_key")?),
         ("routing_key", Setting::Text(routing_key)),
@@ -355,9 +356,9 @@ fn victorops(config: &Config<'_>, _: &mut Notes) -> Result<Settings, String> {
     Ok(settings)
 }
 
-fn webhook(config: &Config<'_>, notes: &mut Notes) -> Result<Settings, String> {
+fn webhook(config: &Config<'_>, notes: &mut Notes) -> Result<Settings, AnyError> {
     let url =
-        config.text("url", "").ok_or("its URL is in a file, and Holdfast needs it in the alerting file")?;
+        config.text("url", "").context("its URL is in a file, and Holdfast needs it in the alerting file")?;
     let mut settings = vec![("url", Setting::Address(url))];
     // 0 means no timeout.
     if let Some(asked_ms) = notes.duration(config.node, "timeout").filter(|ms| *ms > 0) {

@@ -12,6 +12,7 @@ use super::{
     yaml::Node,
 };
 use crate::alerting;
+use cluster_core::any_error::{AnyError, bail};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::Path,
@@ -175,11 +176,11 @@ fn lines(
     name: &str,
     secrets: Secrets,
     notes: &mut Notes,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, AnyError> {
     let line = config.node.line;
     let mut settings = (kind.read)(config, notes)?;
     if let Some((key, _)) = settings.iter().find(|(_, setting)| has_template(setting)) {
-        return Err(format!("its {key} is a template of Go, which Holdfast doesn't support"));
+        bail!("its {key} is a template of Go, which Holdfast doesn't support");
     }
     let is_known = |key: &&str| ["send_resolved", "http_config"].contains(key) || kind.known.contains(key);
     let keys = config.node.entries().iter().map(|entry| entry.key.as_str());
@@ -211,7 +212,7 @@ fn lines(
         Ok(_) => Ok(lines),
         Err(error) => {
             let why = error.to_string();
-            Err(why.split_once(": ").map_or(why.clone(), |(_, why)| why.to_owned()))
+            bail!("{}", why.split_once(": ").map_or(why.as_str(), |(_, why)| why))
         }
     }
 }

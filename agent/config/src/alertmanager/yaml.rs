@@ -3,6 +3,7 @@
 //! Anchors and aliases are resolved. The size of the expanded file is limited.
 
 use crate::FileError;
+use cluster_core::any_error::{AnyError, bail};
 use saphyr_parser::{Event, Parser, ScalarStyle};
 use std::{collections::HashMap, rc::Rc};
 
@@ -81,7 +82,7 @@ pub fn parse(file: &str, text: &str) -> Result<Node, FileError> {
             wrong(error.marker().line().max(1), what)
         })?;
         let line = span.start.line().max(1);
-        builder.handle_event(event, line).map_err(|what| wrong(line, what))?;
+        builder.handle_event(event, line).map_err(|what| wrong(line, what.to_string()))?;
     }
     builder.document.ok_or_else(|| {
         wrong(1, "the file is empty; give the alertmanager.yml of a Prometheus Alertmanager".to_owned())
@@ -105,7 +106,7 @@ struct Builder {
 }
 
 impl Builder {
-    fn handle_event(&mut self, event: Event<'_>, line: usize) -> Result<(), String> {
+    fn handle_event(&mut self, event: Event<'_>, line: usize) -> Result<(), AnyError> {
         let node = |value| Node { line, value, size: 1 };
         match event {
             Event::Scalar(text, style, anchor, _) => {
@@ -126,7 +127,7 @@ impl Builder {
             }
             Event::Alias(anchor) => {
                 let Some(node) = self.anchors.get(&anchor).cloned() else {
-                    return Err("an alias stands within its own anchor; write the values out".to_owned());
+                    bail!("an alias stands within its own anchor; write the values out");
                 };
                 self.attach(node)
             }
@@ -138,18 +139,18 @@ impl Builder {
         }
     }
 
-    fn begin(&mut self, anchor: usize, node: Node) -> Result<(), String> {
+    fn begin(&mut self, anchor: usize, node: Node) -> Result<(), AnyError> {
         if self.open.len() >= DEPTH_MAX {
-            return Err(format!("values are nested more than {DEPTH_MAX} deep; write the file flatter"));
+            bail!("values are nested more than {DEPTH_MAX} deep; write the file flatter");
         }
         self.open.push(Open { anchor, node, key: None });
         Ok(())
     }
 
-    fn add(&mut self, node: Node, anchor: usize) -> Result<(), String> {
+    fn add(&mut self, node: Node, anchor: usize) -> Result<(), AnyError> {
         if self.open.is_empty() {
             if self.document.replace(node).is_some() {
-                return Err("a second document begins; split the file".to_owned());
+                bail!("a second document begins; split the file");
             }
             return Ok(());
         }
@@ -161,12 +162,12 @@ impl Builder {
         self.attach(node)
     }
 
-    fn attach(&mut self, node: Rc<Node>) -> Result<(), String> {
+    fn attach(&mut self, node: Rc<Node>) -> Result<(), AnyError> {
         let Some(open) = self.open.last_mut() else { return Ok(()) };
         open.node.size = open.node.size.saturating_add(node.size);
         self.values = self.values.max(open.node.size);
         if self.values > VALUES_MAX {
-            return Err(format!("the file has more than {VALUES_MAX} values, with its aliases; shorten it"));
+            bail!("the file has more than {VALUES_MAX} values, with its aliases; shorten it");
         }
         match &mut open.node.value {
             Value::List(items) => items.push(node),
@@ -178,20 +179,17 @@ impl Builder {
                         // A key of the map itself replaces a merged one, whichever comes first.
                         Some(at) if entries[at].is_merged => drop(entries.remove(at)),
                         Some(_) => {
-                            return Err(format!(
-                                "the key {} stands here twice; keep one",
-                                key.escape_debug()
-                            ));
+                            bail!("the key {} stands here twice; keep one", key.escape_debug());
                         }
                         None if entries.len() >= KEYS_MAX => {
-                            return Err(format!("a map has more than {KEYS_MAX} keys; shorten it"));
+                            bail!("a map has more than {KEYS_MAX} keys; shorten it");
                         }
                         None => {}
                     }
                     entries.push(Entry { key, line, value: node, is_merged: false });
                 }
                 (None, Value::Text(key)) => open.key = Some((key.clone(), node.line)),
-                (None, _) => return Err(format!("a key is {}; write a text", node.kind())),
+                (None, _) => bail!("a key is {}; write a text", node.kind()),
             },
             Value::Null | Value::Text(_) => unreachable!("only lists and maps are open"),
         }
@@ -200,11 +198,11 @@ impl Builder {
 }
 
 /// Merges the value of `<<`: a map, or a list of maps of which the first one wins.
-fn merge(entries: &mut Vec<Entry>, node: &Node) -> Result<(), String> {
+fn merge(entries: &mut Vec<Entry>, node: &Node) -> Result<(), AnyError> {
     let maps: Vec<&Node> = match &node.value {
         Value::Map(_) => vec![node],
         Value::List(maps) => maps.iter().map(|map| &**map).collect(),
-        _ => return Err(format!("<< merges maps, not {}; name the anchor of one", node.kind())),
+        _ => bail!("<< merges maps, not {}; name the anchor of one", node.kind()),
     };
     for entry in maps.into_iter().flat_map(Node::entries) {
         if !entries.iter().any(|known| known.key == entry.key) {

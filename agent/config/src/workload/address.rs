@@ -6,6 +6,7 @@ use crate::{
     mistakes::Mistakes,
 };
 use cluster_core::{
+    any_error::{AnyError, bail, format_err},
     ledger::{AddressSpec, DEFAULT_MOVE_TIMEOUT_MS, Hook},
     limits::ADDRESSES_MAX,
 };
@@ -91,25 +92,27 @@ fn interface(table: &Section<'_>) -> Result<Option<String>, FileError> {
 }
 
 /// Takes what other programs' files have, too: a prefix length, and brackets around IPv6.
-fn parse_ip(text: &str) -> Result<IpAddr, String> {
+fn parse_ip(text: &str) -> Result<IpAddr, AnyError> {
     let trimmed = text.trim();
     let (address, prefix) = trimmed.split_once('/').map_or((trimmed, None), |(ip, bits)| (ip, Some(bits)));
     let bare = address.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(address);
     let quoted = text.escape_debug();
     let Ok(ip) = bare.parse::<IpAddr>() else {
         return Err(match address.parse::<std::net::SocketAddr>() {
-            Ok(with_port) => format!("\"{quoted}\" has a port; write \"{}\"", with_port.ip()),
+            Ok(with_port) => format_err!("\"{quoted}\" has a port; write \"{}\"", with_port.ip()),
             Err(_) => {
-                format!("\"{quoted}\" isn't an IP address; write one like \"10.0.0.100\" or \"fd00::100\"")
+                format_err!(
+                    "\"{quoted}\" isn't an IP address; write one like \"10.0.0.100\" or \"fd00::100\""
+                )
             }
         });
     };
     let most = if ip.is_ipv4() { 32 } else { 128 };
     if prefix.is_some_and(|bits| !bits.parse::<u8>().is_ok_and(|bits| bits <= most)) {
-        return Err(format!("\"{quoted}\" has no valid prefix length; write \"{ip}\""));
+        bail!("\"{quoted}\" has no valid prefix length; write \"{ip}\"");
     }
     if !AddressSpec::is_unicast(ip) {
-        return Err(format!("no host can be reached at {ip}; choose a free address of the hosts' subnet"));
+        bail!("no host can be reached at {ip}; choose a free address of the hosts' subnet");
     }
     Ok(ip)
 }

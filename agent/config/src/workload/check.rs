@@ -7,6 +7,7 @@ use crate::{
     names::check_address,
 };
 use cluster_core::{
+    any_error::{AnyError, format_err},
     ledger::{self, Probe},
     limits::CHECKS_MAX,
 };
@@ -155,18 +156,18 @@ fn host(section: &Section<'_>, kind: &str) -> Result<Option<String>, FileError> 
     Ok(Some(host))
 }
 
-pub(super) fn check_url(text: &str) -> Result<(), String> {
+pub(super) fn check_url(text: &str) -> Result<(), AnyError> {
     let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host());
     match url {
-        None if text.contains('$') => {
-            Err("variables aren't replaced in a URL; for an assigned port, use an exec check that reads the variable".to_owned())
-        }
-        None => Err(format!(
+        None if text.contains('$') => Err(format_err!(
+            "variables aren't replaced in a URL; for an assigned port, use an exec check that reads the variable"
+        )),
+        None => Err(format_err!(
             "\"{}\" isn't a URL; write one like \"http://127.0.0.1:8080/health\"",
             text.escape_debug()
         )),
         Some(url) if !url.username().is_empty() || url.password().is_some() => {
-            Err("`workload show` prints it, so it can't have a user or password; take them out".to_owned())
+            Err(format_err!("`workload show` prints it, so it can't have a user or password; take them out"))
         }
         Some(_) => Ok(()),
     }

@@ -8,6 +8,7 @@ use crate::{
 };
 use cluster_core::{
     alerting::Condition,
+    any_error::{AnyError, bail},
     cron::Times,
     ledger::{CronSchedule, Kind, PlacementSpec, Resources, Spread, UpdateSpec},
     time::WallTime,
@@ -126,13 +127,13 @@ pub(crate) fn schedule(
 ///
 /// # Errors
 /// A sentence: the pattern or the time zone is wrong, or no day matches the pattern.
-pub fn check_schedule(schedule: &CronSchedule) -> Result<(), String> {
-    let times = Times::of(schedule).map_err(|why| why.to_string())?;
+pub fn check_schedule(schedule: &CronSchedule) -> Result<(), AnyError> {
+    let times = Times::of(schedule)?;
     if times.after(SEARCHED_FROM).is_none() {
-        return Err(format!(
+        bail!(
             "\"{}\" never comes, because no year has such a day; write minute, hour, day, month and weekday, in this order",
             schedule.cron.escape_debug()
-        ));
+        );
     }
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use crate::{request::read::Answers, web::WebState};
 use cluster_core::{
+    any_error::AnyError,
     ids::{ClusterId, NodeId},
     ledger::Event,
     text::Text,
@@ -102,9 +103,9 @@ pub struct RecoveredCluster {
 /// Makes this node the only voter, after a majority of the voters was lost for good. An error is a sentence that says why
 /// that isn't done here.
 pub trait ClusterRecovery: Send + Sync {
-    fn preview(&self) -> BoxFuture<'_, Result<RecoveryPreview, String>>;
+    fn preview(&self) -> BoxFuture<'_, Result<RecoveryPreview, AnyError>>;
     /// `off`: the names of the lost nodes that are switched off or destroyed. The agent starts itself anew afterwards.
-    fn recover(&self, actor: Actor, off: Vec<String>) -> BoxFuture<'_, Result<RecoveredCluster, String>>;
+    fn recover(&self, actor: Actor, off: Vec<String>) -> BoxFuture<'_, Result<RecoveredCluster, AnyError>>;
     /// A sentence if the agent of this dead node answers, so that its host can't be off.
     fn why_not_off(&self, node: NodeId) -> BoxFuture<'_, Option<Text>>;
 }

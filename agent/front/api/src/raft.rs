@@ -11,6 +11,7 @@ use crate::{
     view::{ApiView, timestamp},
 };
 use cluster_core::{
+    any_error::AnyError,
     ids::NodeId,
     ledger::{Body, VoterSettings},
     text::catalogue::requests,
@@ -219,6 +220,6 @@ impl RaftService for RaftApi {
     }
 }
 
-fn not_recovered(why: String) -> Status {
+fn not_recovered(why: AnyError) -> Status {
     errors::status(Code::FailedPrecondition, "NOT_RECOVERABLE", why)
 }

@@ -8,7 +8,11 @@ use crate::{
     view::ApiView,
     web::{WebSettings, WebState},
 };
-use cluster_core::{ids::NodeId, text::Text};
+use cluster_core::{
+    any_error::{AnyError, format_err},
+    ids::NodeId,
+    text::Text,
+};
 use futures::future::BoxFuture;
 use holdfast_access::{Refusals, gate::AccessGate, local::LocalRules, signer::Signer};
 use holdfast_node::{
@@ -48,22 +52,22 @@ fn web_settings() -> WebSettings {
 }
 
 impl ChannelTester for Stub {
-    fn test(&self, channel: String) -> BoxFuture<'_, Result<String, String>> {
-        Box::pin(async move { Err(format!("{channel} refused")) })
+    fn test(&self, channel: String) -> BoxFuture<'_, Result<String, AnyError>> {
+        Box::pin(async move { Err(format_err!("{channel} refused")) })
     }
 }
 
 impl ClusterRecovery for Stub {
-    fn preview(&self) -> BoxFuture<'_, Result<RecoveryPreview, String>> {
-        Box::pin(async { Err("the cluster has a leader".into()) })
+    fn preview(&self) -> BoxFuture<'_, Result<RecoveryPreview, AnyError>> {
+        Box::pin(async { Err(format_err!("the cluster has a leader")) })
     }
 
     fn why_not_off(&self, _: NodeId) -> BoxFuture<'_, Option<Text>> {
         Box::pin(async { None })
     }
 
-    fn recover(&self, _: Actor, _: Vec<String>) -> BoxFuture<'_, Result<RecoveredCluster, String>> {
-        Box::pin(async { Err("the cluster has a leader".into()) })
+    fn recover(&self, _: Actor, _: Vec<String>) -> BoxFuture<'_, Result<RecoveredCluster, AnyError>> {
+        Box::pin(async { Err(format_err!("the cluster has a leader")) })
     }
 }
 

@@ -1,5 +1,6 @@
 //! The files that arguments name: a file, `-` for standard input, or the `*.toml` files of a directory.
 
+use cluster_core::any_error::{AnyError, Context as _, bail};
 use holdfast_config::FileError;
 use std::{
     fs, io,
@@ -33,10 +34,9 @@ pub struct Listing {
 }
 
 /// Lists the `*.toml` files of a directory, and follows links. A directory without any is an error: it may not be mounted.
-pub fn list(directory: &Path) -> Result<Listing, String> {
+pub fn list(directory: &Path) -> Result<Listing, AnyError> {
     let shown = directory.display();
-    let entries =
-        visible(directory).map_err(|error| format!("{shown}: the directory can't be read: {error}"))?;
+    let entries = visible(directory).with_context(|| format!("{shown}: the directory can't be read"))?;
     let mut listing = Listing::default();
     for path in entries {
         if path.is_dir() {
@@ -45,7 +45,7 @@ pub fn list(directory: &Path) -> Result<Listing, String> {
         } else if is_toml(&path) {
             // A pipe would block. A broken link is kept, so that reading it fails.
             if path.exists() && !path.is_file() {
-                return Err(format!("{}: it is no regular file; remove or rename it", path.display()));
+                bail!("{}: it is no regular file; remove or rename it", path.display());
             }
             listing.files.push(path);
         }
@@ -56,14 +56,12 @@ pub fn list(directory: &Path) -> Result<Listing, String> {
             .map(|name| directory.join(name))
             .find(|file| file.exists())
         {
-            return Err(format!(
+            bail!(
                 "{shown}: the directory has no *.toml file; for its Compose project, name {}",
                 file.display()
-            ));
+            );
         }
-        return Err(format!(
-            "{shown}: the directory has no *.toml file; check its path, and that it is mounted"
-        ));
+        bail!("{shown}: the directory has no *.toml file; check its path, and that it is mounted");
     }
     Ok(listing)
 }
@@ -101,7 +99,7 @@ mod tests {
         {
             fs::write(at(name), "").unwrap();
         }
-        assert!(list(dir.path()).unwrap_err().contains("no *.toml file"));
+        assert!(list(dir.path()).unwrap_err().to_string().contains("no *.toml file"));
         fs::write(at("b.toml"), "").unwrap();
         // As Kubernetes mounts a ConfigMap.
         symlink("..2026", at("..data")).unwrap();

@@ -47,7 +47,7 @@ mod workload;
 pub use args::{AgentArgs, DemoArgs, JoinArgs};
 pub use error::{CliError, Reason};
 
-use cluster_core::any_error::format_err;
+use cluster_core::any_error::{AnyError, format_err};
 use holdfast_json as json;
 
 use args::{Cli, Command};
@@ -71,7 +71,7 @@ pub struct Entry {
     pub keeper: fn(Vec<OsString>) -> ExitCode,
     pub agent: fn(AgentConfig) -> ExitCode,
     /// `holdfast agent --check`. Returns the configuration that a start would use, or why it would fail.
-    pub check: fn(AgentConfig) -> Result<AgentConfig, String>,
+    pub check: fn(AgentConfig) -> Result<AgentConfig, AnyError>,
     /// Waits before an agent is started again that can't start now.
     pub pause: fn(),
     pub demo: fn(DemoArgs) -> ExitCode,
@@ -185,7 +185,7 @@ fn runtime() -> Result<tokio::runtime::Runtime, CliError> {
 /// `holdfast agent --check`.
 fn check_start(config: AgentConfig, entry: Entry) -> Result<ExitCode, CliError> {
     let AgentConfig { name, cluster, listen, .. } =
-        (entry.check)(config).map_err(|why| CliError::Failed(Reason::CannotStart, why))?;
+        (entry.check)(config).map_err(|why| CliError::Failed(Reason::CannotStart, why.to_string()))?;
     let address = listen.advertise;
     session::print(&format!("The agent can start: node {name} of cluster {cluster}, at {address}.\n"))?;
     Ok(ExitCode::SUCCESS)

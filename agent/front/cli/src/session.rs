@@ -16,11 +16,7 @@ use holdfast_certificates::{credentials::tls_files, token::Token};
 use holdfast_common::{TlsFiles, local_socket};
 use holdfast_config::{LocalAgent, with_port};
 use holdfast_proto::ErrorReason;
-use holdfast_transport::{
-    connector,
-    resolve::resolve_within,
-    tls::{Tls, TlsError},
-};
+use holdfast_transport::{connector, resolve::resolve_within, tls::Tls};
 use serde::Serialize;
 use std::{
     future::Future,
@@ -89,11 +85,10 @@ impl Session {
         {
             return Ok(client);
         }
-        let failed = |error: TlsError| CliError::other(error);
         let tls = match &target.tls {
             Trust::Nothing => None,
-            Trust::Files(files) => Some(Tls::load(files).map_err(failed)?),
-            Trust::Authorities(ca) => Some(Tls::trusting(ca).map_err(failed)?),
+            Trust::Files(files) => Some(Tls::load(files).map_err(CliError::other)?),
+            Trust::Authorities(ca) => Some(Tls::trusting(ca).map_err(CliError::other)?),
             Trust::Pinned(authority) => Some(Tls::pinned(authority)),
         };
         let client = CliClient::connect(&target.address, tls.as_ref(), token).await;

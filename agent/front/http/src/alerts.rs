@@ -16,6 +16,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use cluster_core::{
+    any_error::{AnyError, bail, format_err},
     ids::RequestId,
     ledger::{Body, RejectionReason, Reply},
     time::WallTime,
@@ -64,7 +65,7 @@ async fn accept_post(
         return Err((StatusCode::UNSUPPORTED_MEDIA_TYPE, sentence));
     }
     if let Err(why) = check_role(agent, request) {
-        report_refusal(agent, &why).await;
+        report_refusal(agent, &why.to_string()).await;
         return Err((StatusCode::FORBIDDEN, format!("{why}. {HOW_TO_POST}")));
     }
     let body = body.map_err(|why| match why.status() {
@@ -74,7 +75,7 @@ async fn accept_post(
         status => (status, "the body couldn't be read to its end; post it again".to_owned()),
     })?;
     let now = clock::wall();
-    let posted = posted::parse(&body, now).map_err(|why| (StatusCode::BAD_REQUEST, why))?;
+    let posted = posted::parse(&body, now).map_err(|why| (StatusCode::BAD_REQUEST, why.to_string()))?;
     let entries = agent.backend.read(|ledger| posted::news(ledger, now, posted.alerts));
     write_entries(&agent.backend, entries).await?;
     if posted.refused.is_empty() {
@@ -89,7 +90,7 @@ async fn accept_post(
 }
 
 /// The error says who was refused, and why.
-fn check_role(agent: &Agent, request: &Parts) -> Result<(), String> {
+fn check_role(agent: &Agent, request: &Parts) -> Result<(), AnyError> {
     if agent.rules.alerts_from_anywhere {
         return Ok(());
     }
@@ -103,10 +104,10 @@ fn check_role(agent: &Agent, request: &Parts) -> Result<(), String> {
         _ => "a client".to_owned(),
     };
     let Some(token) = request.headers.get(AUTHORIZATION) else {
-        return Err(format!("{sender} has no role, and has sent no token"));
+        bail!("{sender} has no role, and has sent no token");
     };
     let holder = agent.backend.read(|ledger| holder_of_token(ledger, token.to_str().unwrap_or_default()));
-    holder.map(drop).map_err(|_| format!("the token of {sender} is invalid or has expired"))
+    holder.map(drop).map_err(|_| format_err!("the token of {sender} is invalid or has expired"))
 }
 
 /// The sender may be a Prometheus whose alerts now reach nobody. All refusals of this agent are one alert.
@@ -120,7 +121,7 @@ async fn report_refusal(agent: &Agent, why: &str) {
         },
     }]);
     if let Err(why) = post_own(&agent.backend, &alert).await {
-        tracing::warn!(why, "alerts were refused, and the alert about that can't be written");
+        tracing::warn!(%why, "alerts were refused, and the alert about that can't be written");
     }
 }
 
@@ -128,11 +129,11 @@ async fn report_refusal(agent: &Agent, why: &str) {
 ///
 /// # Errors
 /// Why they aren't written: a sentence.
-pub async fn post_own(backend: &Backend, alerts: &serde_json::Value) -> Result<(), String> {
+pub async fn post_own(backend: &Backend, alerts: &serde_json::Value) -> Result<(), AnyError> {
     let now = clock::wall();
     let posted = posted::parse(alerts.to_string().as_bytes(), now)?;
     let entries = backend.read(|ledger| posted::news(ledger, now, posted.alerts));
-    write_entries(backend, entries).await.map_err(|(_, why)| why)
+    write_entries(backend, entries).await.map_err(|(_, why)| AnyError::msg(why))
 }
 
 /// Writes all entries, even if one of them fails. Returns the first error.

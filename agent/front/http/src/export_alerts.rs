@@ -24,7 +24,7 @@ pub async fn watch(backend: Arc<Backend>) {
         if !failing.is_empty()
             && let Err(why) = crate::alerts::post_own(&backend, &failing.into()).await
         {
-            tracing::debug!(why, "the alert about exports can't be written now");
+            tracing::debug!(%why, "the alert about exports can't be written now");
         }
     }
 }

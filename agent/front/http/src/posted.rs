@@ -7,6 +7,7 @@
 
 use cluster_core::{
     alerting::EXTENSION_WORTH_MS,
+    any_error::{AnyError, Context as _, bail, format_err},
     ledger::{Alert, Body, Ledger, POSTED_PREFIX, Severity},
     limits::{LABELS_MAX, NAME_BYTES, POSTED_LASTS_MAX_MS, SENTENCE_BYTES, clip},
     text::catalogue::ends,
@@ -64,16 +65,15 @@ pub struct Post {
 ///
 /// # Errors
 /// The body isn't a list of alerts, or the list is too long.
-pub fn parse(body: &[u8], now: WallTime) -> Result<Post, String> {
-    let raw: Vec<Value> = serde_json::from_slice(body).map_err(|why| {
-        format!("this isn't a JSON list of alerts as Alertmanager's API (v2) takes them: {why}")
-    })?;
+pub fn parse(body: &[u8], now: WallTime) -> Result<Post, AnyError> {
+    let raw: Vec<Value> = serde_json::from_slice(body)
+        .context("this isn't a JSON list of alerts as Alertmanager's API (v2) takes them")?;
     if raw.len() > ALERTS_PER_POST {
-        return Err(format!("{} alerts are too many; post at most {ALERTS_PER_POST} at once", raw.len()));
+        bail!("{} alerts are too many; post at most {ALERTS_PER_POST} at once", raw.len());
     }
     let (mut alerts, mut refused) = (BTreeMap::new(), Vec::new());
     for (i, raw) in raw.into_iter().enumerate() {
-        let raw = serde_json::from_value(raw).map_err(|why| format!("can't be read: {why}"));
+        let raw = serde_json::from_value(raw).context("can't be read");
         match raw.and_then(|raw| posted(raw, now)) {
             Ok(posted) => drop(alerts.insert(posted.dedup_key.clone(), posted)),
             Err(why) => refused.push(format!("alert {} of the list {why}", i + 1)),
@@ -82,12 +82,12 @@ pub fn parse(body: &[u8], now: WallTime) -> Result<Post, String> {
     Ok(Post { alerts: alerts.into_values().collect(), refused })
 }
 
-fn posted(raw: Raw, now: WallTime) -> Result<Posted, String> {
+fn posted(raw: Raw, now: WallTime) -> Result<Posted, AnyError> {
     let mut labels = raw.labels;
     // An empty label counts as missing, as in Alertmanager.
     labels.retain(|name, value| !name.is_empty() && !value.is_empty());
     let dedup_key = format!("{POSTED_PREFIX}{}", fingerprint(&labels));
-    let name = labels.remove("alertname").ok_or("has no label alertname; every alert needs one")?;
+    let name = labels.remove("alertname").context("has no label alertname; every alert needs one")?;
     let posted_severity = labels.remove("severity");
     let severity = severity(posted_severity.as_deref());
     let annotations = raw.annotations.unwrap_or_default();
@@ -101,7 +101,7 @@ fn posted(raw: Raw, now: WallTime) -> Result<Posted, String> {
     let began_at = time("startsAt", raw.starts_at.as_ref())?;
     let ends_at = time("endsAt", raw.ends_at.as_ref())?;
     if began_at.zip(ends_at).is_some_and(|(began_at, ends_at)| ends_at < began_at) {
-        return Err("ends before it starts: its endsAt is before its startsAt".to_owned());
+        bail!("ends before it starts: its endsAt is before its startsAt");
     }
     // Conditions and silences can use the severity as it was posted, such as `page`.
     if let Some(word) = posted_severity.filter(|word| word != severity.name()) {
@@ -157,13 +157,13 @@ fn named(name: &str, labels: &BTreeMap<String, String>) -> String {
 }
 
 /// `None` for an empty text and for the year 1, which is how Go writes that a time isn't set.
-fn moment(name: &str, text: &str) -> Result<Option<WallTime>, String> {
+fn moment(name: &str, text: &str) -> Result<Option<WallTime>, AnyError> {
     if text.trim().is_empty() {
         return Ok(None);
     }
     let time: jiff::Timestamp = text.parse().map_err(|_| {
         let shown = clip(text, NAME_BYTES);
-        format!("has {name} = \"{}\", which isn't a time; write RFC 3339", shown.escape_debug())
+        format_err!("has {name} = \"{}\", which isn't a time; write RFC 3339", shown.escape_debug())
     })?;
     Ok(u64::try_from(time.as_millisecond()).ok().map(WallTime))
 }

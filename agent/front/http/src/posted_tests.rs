@@ -20,7 +20,7 @@ fn one(json: &str) -> Posted {
 }
 
 fn complaint(body: &str) -> String {
-    parse(body.as_bytes(), NOW).map_or_else(|why| why, |post| post.refused.join("; "))
+    parse(body.as_bytes(), NOW).map_or_else(|why| why.to_string(), |post| post.refused.join("; "))
 }
 
 fn apply(ledger: &mut Ledger, now: WallTime, entries: Vec<Body>) {

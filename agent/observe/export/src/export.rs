@@ -1,7 +1,10 @@
 //! One `[export.NAME]` of the agent's file: what is sent, and the settings of its receiver.
 
 use crate::{Receiver, SendError, TYPES};
-use cluster_core::ledger::{SecretRef, Setting};
+use cluster_core::{
+    any_error::AnyError,
+    ledger::{SecretRef, Setting},
+};
 use holdfast_notify::{
     secret::SecretValue,
     settings::{EMPTY, Field, SettingError, Shape, written},
@@ -84,7 +87,7 @@ impl Export {
                 }
                 (None, None) => {}
                 (Some(setting), _) => {
-                    (field.check)(setting).map_err(|what| SettingError::of(field.name, what))?
+                    (field.check)(setting).map_err(|what| SettingError::of(field.name, what.to_string()))?
                 }
             }
         }
@@ -185,9 +188,9 @@ impl Settings<'_> {
 
 /// # Errors
 /// The text is empty.
-pub fn not_empty(setting: &Setting) -> Result<(), String> {
+pub fn not_empty(setting: &Setting) -> Result<(), AnyError> {
     match written(setting) {
-        Some(text) if text.trim().is_empty() => Err(EMPTY.to_owned()),
+        Some(text) if text.trim().is_empty() => Err(AnyError::msg(EMPTY)),
         _ => Ok(()),
     }
 }

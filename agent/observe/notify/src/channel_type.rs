@@ -11,6 +11,7 @@ use super::{
     wording::{markdown::Dialect, words},
 };
 use cluster_core::{
+    any_error::AnyError,
     ledger::{ChannelTraits, Rate},
     time::WallTime,
 };
@@ -128,7 +129,7 @@ pub trait Sender: Debug + Send + Sync {
     ///
     /// # Errors
     /// A setting is invalid.
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), AnyError> {
         Ok(())
     }
 
@@ -170,7 +171,7 @@ pub trait HttpSender: Debug + Send + Sync {
     ///
     /// # Errors
     /// A setting is invalid.
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), AnyError> {
         Ok(())
     }
 
@@ -235,7 +236,7 @@ impl<T: HttpSender> Sender for T {
         http::host(self.url())
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), AnyError> {
         HttpSender::check(self)
     }
 

@@ -11,6 +11,7 @@ use super::settings::is_url;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use cluster_core::{
     alerting::Notice,
+    any_error::{AnyError, format_err},
     ids::{ClusterId, FailureId},
     ledger::{Ledger, LinkKey, Phase},
     time::WallTime,
@@ -153,13 +154,14 @@ fn fill(ledger: &Ledger, channel: &str, notices: &mut [Notice], url: impl Fn(Fai
 ///
 /// # Errors
 /// The address is invalid. The message follows the key.
-pub fn check_base(text: &str) -> Result<(), String> {
+pub fn check_base(text: &str) -> Result<(), AnyError> {
     let plain = |c: char| c.is_ascii_alphanumeric() || ":/.-_~[]".contains(c);
     match is_url(text) && text.chars().all(plain) {
         true => Ok(()),
-        false => Err("it isn't an address that links can begin with; write one like \
-                      \"https://holdfast.example.com\""
-            .to_owned()),
+        false => Err(format_err!(
+            "it isn't an address that links can begin with; write one like \
+             \"https://holdfast.example.com\""
+        )),
     }
 }
 

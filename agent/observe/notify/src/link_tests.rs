@@ -170,7 +170,7 @@ fn links_in_previews_are_invalid() {
 #[test]
 fn base_address_needs_no_escaping() {
     for good in ["https://holdfast.example.com", "http://10.0.0.1:7401/", "https://[::1]:7401/x/y_z"] {
-        assert_eq!(check_base(good), Ok(()), "{good}");
+        check_base(good).unwrap();
     }
     for bad in [
         "",

@@ -7,6 +7,7 @@ use super::{
 };
 use cluster_core::{
     alerting::Notice,
+    any_error::AnyError,
     ledger::{Channel, Phase},
     time::WallTime,
 };
@@ -25,8 +26,8 @@ pub struct Preview {
 ///
 /// # Errors
 /// The channel's settings or one of its templates are invalid.
-pub fn of(channel: &Channel, notices: Vec<Notice>, now: WallTime) -> Result<Vec<Preview>, String> {
-    let sender = sender::without_secrets(channel).map_err(|wrong| wrong.to_string())?;
+pub fn of(channel: &Channel, notices: Vec<Notice>, now: WallTime) -> Result<Vec<Preview>, AnyError> {
+    let sender = sender::without_secrets(channel).map_err(AnyError::msg)?;
     let (firing, resolved): (Vec<_>, Vec<_>) =
         notices.into_iter().partition(|notice| notice.status == Phase::Firing);
     let mut previews = Vec::new();
@@ -40,8 +41,8 @@ pub fn of(channel: &Channel, notices: Vec<Notice>, now: WallTime) -> Result<Vec<
             let key = notices[0].dedup_key.clone();
             let mut message = Message::new("preview".to_owned(), key, notices, false, false);
             super::compose(&mut message, channel, &*sender);
-            let text = sender.preview_text(&message).map_err(|refused| refused.reason)?;
-            let body = sender.preview_body(&message, now).map_err(|refused| refused.reason)?;
+            let text = sender.preview_text(&message).map_err(|refused| AnyError::msg(refused.reason))?;
+            let body = sender.preview_body(&message, now).map_err(|refused| AnyError::msg(refused.reason))?;
             previews.push(Preview { status: message.status, title: message.words.title, text, body });
         }
     }
@@ -149,7 +150,7 @@ pub(crate) mod tests {
             chat[0].text
         );
         assert_eq!(of(&channel("webhook"), notices(), NOW).unwrap().len(), 3);
-        assert_eq!(of(&channel("slack"), Vec::new(), NOW), Ok(Vec::new()));
+        assert_eq!(of(&channel("slack"), Vec::new(), NOW).unwrap(), Vec::new());
     }
 
     #[test]
@@ -216,6 +217,6 @@ pub(crate) mod tests {
     #[test]
     fn a_channel_that_cannot_be_used_says_why() {
         let newer = Channel::new("telepathy", 1_000);
-        assert!(of(&newer, sample(), NOW).unwrap_err().contains("telepathy"));
+        assert!(of(&newer, sample(), NOW).unwrap_err().to_string().contains("telepathy"));
     }
 }

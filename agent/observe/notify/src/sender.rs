@@ -101,7 +101,7 @@ pub fn check(channel: &Channel) -> Result<(), SettingError> {
     let channel_type = check_shapes(channel)?;
     for field in channel_type.all_fields() {
         let Some(setting) = channel.settings.get(field.name) else { continue };
-        (field.check)(setting).map_err(|what| SettingError::of(field.name, what))?;
+        (field.check)(setting).map_err(|what| SettingError::of(field.name, what.to_string()))?;
         if written(setting).is_some_and(|text| text.trim().is_empty()) {
             return Err(SettingError::of(field.name, EMPTY));
         }
@@ -111,7 +111,7 @@ pub fn check(channel: &Channel) -> Result<(), SettingError> {
         if template.trim().is_empty() {
             return Err(SettingError::of("template", EMPTY));
         }
-        words::check(template).map_err(|what| SettingError::of("template", what))?;
+        words::check(template).map_err(|what| SettingError::of("template", what.to_string()))?;
     }
     let secrets = channel.settings.iter().filter_map(|(key, setting)| match setting {
         Setting::Secret(SecretRef::Inline(text)) => Some((key.as_str(), SecretValue::new(text))),

@@ -7,7 +7,10 @@ use super::{
     wording::{words::VARIABLE_CHARS, zone::Zone},
 };
 use crate::text;
-use cluster_core::ledger::{Channel, SecretRef, Setting};
+use cluster_core::{
+    any_error::{AnyError, format_err},
+    ledger::{Channel, SecretRef, Setting},
+};
 use std::collections::BTreeMap;
 
 pub const EMPTY: &str = "it is empty; write a value or remove it";
@@ -80,7 +83,7 @@ pub struct Field {
     /// An example of the value of a required setting. `None` for an optional one.
     pub like: Option<&'static str>,
     /// Checks a value of this shape.
-    pub check: fn(&Setting) -> Result<(), String>,
+    pub check: fn(&Setting) -> Result<(), AnyError>,
     /// The lowest feature level at which all agents know the setting, as `ChannelType::level`.
     pub level: u16,
 }
@@ -98,7 +101,7 @@ impl Field {
     }
 
     #[must_use]
-    pub const fn checked(self, check: fn(&Setting) -> Result<(), String>) -> Self {
+    pub const fn checked(self, check: fn(&Setting) -> Result<(), AnyError>) -> Self {
         Self { check, ..self }
     }
 
@@ -233,38 +236,38 @@ pub fn is_url(text: &str) -> bool {
 }
 
 /// The message doesn't repeat the value, since errors end up in logs and chats.
-fn check_url(setting: &Setting) -> Result<(), String> {
+fn check_url(setting: &Setting) -> Result<(), AnyError> {
     match written(setting) {
         Some(url) if !is_url(url) => {
-            Err("it isn't a URL; write one like \"https://example.org/hook\"".to_owned())
+            Err(format_err!("it isn't a URL; write one like \"https://example.org/hook\""))
         }
         _ => Ok(()),
     }
 }
 
-fn check_proxy(setting: &Setting) -> Result<(), String> {
+fn check_proxy(setting: &Setting) -> Result<(), AnyError> {
     match written(setting) {
-        Some(proxy) if !is_proxy(proxy) => Err(NO_PROXY.to_owned()),
+        Some(proxy) if !is_proxy(proxy) => Err(AnyError::msg(NO_PROXY)),
         _ => Ok(()),
     }
 }
 
-fn check_timezone(setting: &Setting) -> Result<(), String> {
+fn check_timezone(setting: &Setting) -> Result<(), AnyError> {
     written(setting).map_or(Ok(()), |name| Zone::named(name).map(drop))
 }
 
-fn check_ca(setting: &Setting) -> Result<(), String> {
+fn check_ca(setting: &Setting) -> Result<(), AnyError> {
     match written(setting) {
-        Some(path) if !path.starts_with('/') => Err(PEM_PATH.to_owned()),
+        Some(path) if !path.starts_with('/') => Err(AnyError::msg(PEM_PATH)),
         _ => Ok(()),
     }
 }
 
-fn check_param_chars(setting: &Setting) -> Result<(), String> {
+fn check_param_chars(setting: &Setting) -> Result<(), AnyError> {
     match setting {
         Setting::Number(chars) if !PARAM_CHARS_RANGE.contains(chars) => {
             let (least, most) = (PARAM_CHARS_RANGE.start(), PARAM_CHARS_RANGE.end());
-            Err(format!("{chars} is out of range; use {least} to {most}"))
+            Err(format_err!("{chars} is out of range; use {least} to {most}"))
         }
         _ => Ok(()),
     }

@@ -6,6 +6,7 @@
 use super::{MessageContent, SendError, channel::TYPES, send};
 use cluster_core::{
     alerting::{NOTICE_VERSION, Notice, NoticeTexts},
+    any_error::{AnyError, bail, format_err},
     ledger::{Channel, Phase, Severity},
     text::{
         Text,
@@ -38,7 +39,7 @@ const SAMPLES: &str = "host=test.example.com address=192.0.2.5 path=/srv/*/cache
 
 /// Sends a test alert and its end through one channel, and returns what came back. The leader's `alert test` uses it.
 pub trait ChannelTester: Send + Sync {
-    fn test(&self, channel: String) -> BoxFuture<'_, Result<String, String>>;
+    fn test(&self, channel: String) -> BoxFuture<'_, Result<String, AnyError>>;
 }
 
 pub struct Tester {
@@ -92,11 +93,11 @@ impl Tester {
 }
 
 impl ChannelTester for Tester {
-    fn test(&self, channel: String) -> BoxFuture<'_, Result<String, String>> {
+    fn test(&self, channel: String) -> BoxFuture<'_, Result<String, AnyError>> {
         Box::pin(async move {
             let found = self.ledger.read(|ledger| ledger.alerting.channels.get(&channel).cloned());
             let Some(found) = found else {
-                return Err(format!("there is no channel \"{channel}\""));
+                bail!("there is no channel \"{channel}\"");
             };
             let until = Instant::now() + TEST_WITHIN;
             let notice = self.notice(&channel);
@@ -104,20 +105,20 @@ impl ChannelTester for Tester {
             // This task ends when its only attempt times out. The task that sends the resolution has limits of its own.
             let beginning = tokio::spawn(send_firing(found, notice));
             let (words, end) = match beginning.await {
-                Ok(begun) => begun.map_err(|refused| refused.reason)?,
-                Err(cause) => return Err(format!("the test failed: {cause}")),
+                Ok(begun) => begun.map_err(|refused| AnyError::msg(refused.reason))?,
+                Err(cause) => bail!("the test failed: {cause}"),
             };
             let sent = format!("a critical alert \"Test\" with the key {key}");
             match timeout_at(until, end).await {
                 Ok(Ok(Ok(over))) => {
                     Ok(format!("{sent}, answered {words}; and its resolution, answered {over}"))
                 }
-                Ok(Ok(Err(refused))) => Err(format!(
+                Ok(Ok(Err(refused))) => Err(format_err!(
                     "it accepted {sent}, but not its resolution, so close the incident there by hand: {}",
                     refused.reason
                 )),
                 Ok(Err(cause)) => {
-                    Err(format!("it accepted {sent}, and sending its resolution failed: {cause}"))
+                    Err(format_err!("it accepted {sent}, and sending its resolution failed: {cause}"))
                 }
                 Err(_) => Ok(format!("{sent}, answered {words}; its resolution is still being sent")),
             }

@@ -59,10 +59,10 @@ async fn refused_test_sends_no_resolution() {
     let provider = test_server::start(|_| reply(404, "no_service")).await;
     let url = Setting::Secret(SecretRef::Inline(format!("{}/services/T/B/X", provider.url)));
     let tester = tester("slack", &[("url", url)]);
-    let refused = tester.test("it".to_owned()).await.unwrap_err();
+    let refused = tester.test("it".to_owned()).await.unwrap_err().to_string();
     assert!(refused.contains("no_service"), "{refused}");
     assert_eq!(provider.received().len(), 1);
-    assert!(tester.test("other".to_owned()).await.unwrap_err().contains("no channel"));
+    assert!(tester.test("other".to_owned()).await.unwrap_err().to_string().contains("no channel"));
 }
 
 #[tokio::test]

@@ -1,7 +1,10 @@
 //! Compresses a large project, so that it fits into one entry of the ledger.
 
 use crate::Error;
-use cluster_core::limits::{PROJECT_BYTES, PROJECT_SECRET_BYTES, SECRET_BYTES};
+use cluster_core::{
+    any_error::{AnyError, bail},
+    limits::{PROJECT_BYTES, PROJECT_SECRET_BYTES, SECRET_BYTES},
+};
 use miniz_oxide::{deflate::compress_to_vec_zlib, inflate::decompress_to_vec_zlib_with_limit};
 use std::borrow::Cow;
 
@@ -12,7 +15,7 @@ const WAY_OUT: &str =
     "store large files with `holdfast secret set`, and declare them as secrets with `external: true`";
 
 /// Only a project with `as_compose` may be large, because the ledger takes no large secret for another one.
-pub fn pack(encoded: Vec<u8>, as_compose: bool) -> Result<Vec<u8>, String> {
+pub fn pack(encoded: Vec<u8>, as_compose: bool) -> Result<Vec<u8>, AnyError> {
     let too_large = |bytes: usize, how: &str, limit: usize| {
         format!("the project has {} KiB {how}, and may have {} KiB", bytes.div_ceil(1 << 10), limit >> 10)
     };
@@ -21,20 +24,14 @@ pub fn pack(encoded: Vec<u8>, as_compose: bool) -> Result<Vec<u8>, String> {
     }
     if !as_compose {
         let why = too_large(encoded.len(), "with its confidential files", SECRET_BYTES);
-        return Err(format!("{why}; for more, add --as-compose"));
+        bail!("{why}; for more, add --as-compose");
     }
     if encoded.len() > PROJECT_BYTES {
-        return Err(format!(
-            "{}; {WAY_OUT}",
-            too_large(encoded.len(), "with its confidential files", PROJECT_BYTES)
-        ));
+        bail!("{}; {WAY_OUT}", too_large(encoded.len(), "with its confidential files", PROJECT_BYTES));
     }
     let packed = [HEADER, &compress_to_vec_zlib(&encoded, COMPRESSION_LEVEL)].concat();
     if packed.len() > PROJECT_SECRET_BYTES {
-        return Err(format!(
-            "{}; {WAY_OUT}",
-            too_large(packed.len(), "after compression", PROJECT_SECRET_BYTES)
-        ));
+        bail!("{}; {WAY_OUT}", too_large(packed.len(), "after compression", PROJECT_SECRET_BYTES));
     }
     Ok(packed)
 }
@@ -71,9 +68,9 @@ mod tests {
         let packed = pack(encoded.clone(), true).unwrap();
         assert!(*unpack(&packed).unwrap() == *encoded);
         assert!(unpack(&packed[..packed.len() - 1]).is_err());
-        assert!(pack(encoded, false).unwrap_err().contains("--as-compose"));
-        assert!(pack(random_text(1_400 << 10), true).unwrap_err().contains("after compression"));
-        assert!(pack(vec![b' '; PROJECT_BYTES + 1], true).unwrap_err().contains("8193 KiB"));
+        assert!(pack(encoded, false).unwrap_err().to_string().contains("--as-compose"));
+        assert!(pack(random_text(1_400 << 10), true).unwrap_err().to_string().contains("after compression"));
+        assert!(pack(vec![b' '; PROJECT_BYTES + 1], true).unwrap_err().to_string().contains("8193 KiB"));
     }
 
     #[test]

@@ -19,6 +19,7 @@ use crate::{
     unit_name,
 };
 use cluster_core::{
+    any_error::format_err,
     driver::systemd::{is_timer, service_of},
     text::{
         Text, ToText,
@@ -43,7 +44,7 @@ pub fn run() -> ExitCode {
     let code = Settings::from_environment().and_then(|settings| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime =
-            runtime.map_err(|e| format!("can't start the runtime: {e}; raise the limit of threads"))?;
+            runtime.map_err(|e| format_err!("can't start the runtime: {e}; raise the limit of threads"))?;
         Ok(runtime.block_on(run_unit(&settings)).unwrap_or_else(|error| {
             report::result(&settings, &error.to_text());
             FAILURE

@@ -1,6 +1,7 @@
 //! What the agent tells the client process.
 
 use crate::permission::Permission;
+use cluster_core::any_error::{AnyError, format_err};
 use holdfast_guard::client_files::{ClientFiles, StopSettings};
 use serde::{Deserialize, Serialize};
 
@@ -29,12 +30,11 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The error is a sentence.
-    pub(crate) fn from_environment() -> Result<Self, String> {
+    pub(crate) fn from_environment() -> Result<Self, AnyError> {
         let text = std::env::var(ENVIRONMENT)
-            .map_err(|_| format!("{ENVIRONMENT} isn't set: this command is run by the agent"))?;
+            .map_err(|_| format_err!("{ENVIRONMENT} isn't set: this command is run by the agent"))?;
         serde_json::from_str(&text)
-            .map_err(|e| format!("{ENVIRONMENT} can't be read: {e}; run the agent's version of holdfast"))
+            .map_err(|e| format_err!("{ENVIRONMENT} can't be read: {e}; run the agent's version of holdfast"))
     }
 
     pub(crate) fn is_in_maintenance(&self) -> bool {

@@ -11,6 +11,7 @@ mod survey;
 
 use crate::input::Input;
 use cluster_core::{
+    any_error::{AnyError, bail},
     ids::{ClusterId, LogId, NodeId},
     text::Text,
     time::WallTime,
@@ -161,14 +162,12 @@ impl QuorumRecovery {
     }
 
     /// Refuses other recoveries for a while.
-    fn reserve(&self, by: NodeId) -> Result<(), String> {
+    fn reserve(&self, by: NodeId) -> Result<(), AnyError> {
         let mut state = self.state();
         let other = state.reservation.as_ref().filter(|r| r.by != by && r.until > Instant::now());
         if let Some(other) = other {
             let name = self.replica.read(|l| l.node_name(other.by));
-            return Err(format!(
-                "the cluster is being recovered on {name}: see `holdfast status` in a moment"
-            ));
+            bail!("the cluster is being recovered on {name}: see `holdfast status` in a moment");
         }
         state.reservation = Some(Reservation { by, until: Instant::now() + RESERVED_FOR });
         Ok(())
@@ -193,12 +192,12 @@ impl QuorumRecovery {
     }
 
     /// Makes this node follow the cluster that replaced its own.
-    async fn adopt(&self, cluster: ClusterId) -> Result<(), String> {
+    async fn adopt(&self, cluster: ClusterId) -> Result<(), AnyError> {
         if !self.on_disk {
-            return Err("it keeps its data in memory: start it again".to_owned());
+            bail!("it keeps its data in memory: start it again");
         }
         let saved = RecoveryPlan::new(cluster, None).save(&self.identity.data_dir).await;
-        saved.map_err(|error| error.to_string())?;
+        saved?;
         tracing::warn!(%cluster, "the cluster was recovered on another node; this agent starts anew to follow it");
         self.restart.soon();
         Ok(())
@@ -210,15 +209,15 @@ impl QuorumRecovery {
             let why = left_behind::explain(&self.identity.name, notice);
             let _stopping = self.inputs.send(Input::Fatal(why.into())).await;
         } else if let Err(error) = self.adopt(cluster).await {
-            tracing::error!(error, "this node can't follow the recovered cluster yet");
+            tracing::error!(%error, "this node can't follow the recovered cluster yet");
         }
     }
 
-    async fn survey(&self, step: RecoveryStep) -> Result<Survey, String> {
+    async fn survey(&self, step: RecoveryStep) -> Result<Survey, AnyError> {
         survey::survey(self, step).await
     }
 
-    async fn recover_as(&self, actor: Actor, off: Vec<String>) -> Result<RecoveredCluster, String> {
+    async fn recover_as(&self, actor: Actor, off: Vec<String>) -> Result<RecoveredCluster, AnyError> {
         let me = self.identity.node;
         self.reserve(me)?;
         let outcome = self.recover_reserved(actor, off).await;
@@ -228,18 +227,17 @@ impl QuorumRecovery {
         outcome
     }
 
-    async fn recover_reserved(&self, actor: Actor, off: Vec<String>) -> Result<RecoveredCluster, String> {
+    async fn recover_reserved(&self, actor: Actor, off: Vec<String>) -> Result<RecoveredCluster, AnyError> {
         // First without a reservation: if another node must recover the cluster, the members must be free to follow it.
         self.survey(RecoveryStep::Inspect).await?;
         let found = self.survey(RecoveryStep::Reserve).await?;
-        let off = off.iter().map(|name| found.lost_node(name)).collect::<Result<Vec<NodeId>, String>>()?;
-        let text = |error: &dyn std::error::Error| error.to_string();
+        let off = off.iter().map(|name| found.lost_node(name)).collect::<Result<Vec<NodeId>, AnyError>>()?;
         let data_dir = &self.identity.data_dir;
         if found.from_copy {
-            files::create_dir(&disaster_recovery_files::dir(data_dir)).map_err(|error| text(&error))?;
+            files::create_dir(&disaster_recovery_files::dir(data_dir))?;
             let (at, state) =
                 self.replica.read(|l| (l.applied, holdfast_ledger_file::codec::encode_ledger(l)));
-            write_copy(&copy_dir(data_dir), at, state).await.map_err(|error| text(&error))?;
+            write_copy(&copy_dir(data_dir), at, state).await?;
         }
         let unconfirmed = found.lost().filter(|m| !off.contains(&m.node)).map(|m| m.name.clone()).collect();
         let lead = Lead {
@@ -253,7 +251,7 @@ impl QuorumRecovery {
         };
         let plan = RecoveryPlan::new(ClusterId(rand::random()), Some(lead));
         // From here on, this node recovers the cluster, whatever happens to this process.
-        plan.save(data_dir).await.map_err(|error| text(&error))?;
+        plan.save(data_dir).await?;
         let _restart = self.restart.when_dropped();
         self.lead_others(&found, plan.cluster).await;
         let (cluster, kept_in) = (plan.cluster, plan.kept_in(data_dir));
@@ -283,11 +281,11 @@ impl QuorumRecovery {
 }
 
 impl holdfast_api::backend::ClusterRecovery for QuorumRecovery {
-    fn preview(&self) -> BoxFuture<'_, Result<RecoveryPreview, String>> {
+    fn preview(&self) -> BoxFuture<'_, Result<RecoveryPreview, AnyError>> {
         Box::pin(async move { Ok(self.survey(RecoveryStep::Inspect).await?.preview(&self.replica)) })
     }
 
-    fn recover(&self, actor: Actor, off: Vec<String>) -> BoxFuture<'_, Result<RecoveredCluster, String>> {
+    fn recover(&self, actor: Actor, off: Vec<String>) -> BoxFuture<'_, Result<RecoveredCluster, AnyError>> {
         Box::pin(self.recover_as(actor, off))
     }
 

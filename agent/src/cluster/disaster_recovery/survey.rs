@@ -3,6 +3,7 @@
 
 use super::{CALL_TIMEOUT, CALLS, QuorumRecovery};
 use cluster_core::{
+    any_error::{AnyError, Context as _, bail, format_err},
     database::volume::Volume,
     ids::NodeId,
     lease::{Groups, is_enough, is_majority},
@@ -54,10 +55,10 @@ impl Survey {
     }
 
     /// The lost node with this name.
-    pub fn lost_node(&self, name: &str) -> Result<NodeId, String> {
+    pub fn lost_node(&self, name: &str) -> Result<NodeId, AnyError> {
         let found = self.lost().find(|member| member.name == name);
         let why = || format!("{name} isn't among the lost nodes, so it can't count as switched off");
-        found.map(|member| member.node).ok_or_else(why)
+        found.map(|member| member.node).with_context(why)
     }
 
     pub fn reachable(&self) -> impl Iterator<Item = &Member> {
@@ -132,29 +133,27 @@ impl Survey {
 }
 
 /// Asks all members. An error is a sentence that says why the cluster isn't recovered here.
-pub async fn survey(recovery: &QuorumRecovery, step: RecoveryStep) -> Result<Survey, String> {
+pub async fn survey(recovery: &QuorumRecovery, step: RecoveryStep) -> Result<Survey, AnyError> {
     let Some(cluster) = recovery.membership.cluster() else {
-        return Err("this node belongs to no cluster, so there is nothing to recover".to_owned());
+        bail!("this node belongs to no cluster, so there is nothing to recover");
     };
     if !recovery.on_disk {
-        return Err("this agent keeps its data in memory, so nothing can be recovered on it".to_owned());
+        bail!("this agent keeps its data in memory, so nothing can be recovered on it");
     }
     let leaderless_since = leaderless_since(recovery).await?;
     let mut members = listed_members(recovery);
     if members.is_empty() {
-        return Err(
+        bail!(
             "this agent has no copy of the ledger, because it has no vote and was restarted since the loss: \
                     run the command on another node"
-                .to_owned(),
         );
     }
     let me = recovery.identity.node;
     let votes = members.iter().any(|member| member.node == me && member.votes);
     if !votes && recovery.replica.read(|ledger| ledger.applied) <= recovery.opened_at {
-        return Err(
+        bail!(
             "this agent has no vote and was restarted since the loss, so it knows only an old ledger: run the command on \
              another node, or restore a saved ledger in a new cluster (`holdfast raft snapshot restore`)"
-                .to_owned(),
         );
     }
     let calls = members.iter_mut().map(|member| async move {
@@ -168,13 +167,13 @@ pub async fn survey(recovery: &QuorumRecovery, step: RecoveryStep) -> Result<Sur
             Err(PeerError::Unreachable(why)) => {
                 tracing::info!(node = member.name, why = why.as_str(), "a member is lost")
             }
-            Err(error) => return Err(format!("{} doesn't take part in the recovery: {error}", member.name)),
+            Err(error) => bail!("{} doesn't take part in the recovery: {error}", member.name),
         }
         Ok(())
     });
     let calls: Vec<_> = calls.collect();
-    let answers: Vec<Result<(), String>> = stream::iter(calls).buffer_unordered(CALLS).collect().await;
-    answers.into_iter().collect::<Result<(), String>>()?;
+    let answers: Vec<Result<(), AnyError>> = stream::iter(calls).buffer_unordered(CALLS).collect().await;
+    answers.into_iter().collect::<Result<(), AnyError>>()?;
     check(me, &members, &recovery.live.borrow().voter_groups)?;
     let logged = recovery.consensus.status().last_log.unwrap_or_default();
     let from_copy = logged < recovery.replica.read(|ledger| ledger.applied);
@@ -184,11 +183,11 @@ pub async fn survey(recovery: &QuorumRecovery, step: RecoveryStep) -> Result<Sur
 }
 
 /// Waits until there has been no leader for long enough.
-async fn leaderless_since(recovery: &QuorumRecovery) -> Result<WallTime, String> {
+async fn leaderless_since(recovery: &QuorumRecovery) -> Result<WallTime, AnyError> {
     loop {
         if let Some(leader) = recovery.leader() {
             let name = recovery.replica.read(|l| l.node_name(leader));
-            return Err(format!("the cluster has a leader, {name}, so it needs no recovery"));
+            bail!("the cluster has a leader, {name}, so it needs no recovery");
         }
         let since = recovery.state().leaderless_since;
         if let Some((since, at)) = since
@@ -222,12 +221,12 @@ fn listed_members(recovery: &QuorumRecovery) -> Vec<Member> {
     members
 }
 
-fn check(me: NodeId, members: &[Member], voters: &Groups) -> Result<(), String> {
+fn check(me: NodeId, members: &[Member], voters: &Groups) -> Result<(), AnyError> {
     let states = || members.iter().filter_map(|member| Some((member, member.state.as_ref()?)));
     if let Some((member, leader)) = states().find_map(|(member, state)| Some((member, state.leader?))) {
         let leader = members.iter().find(|m| m.node == leader).map_or("a node", |m| m.name.as_str());
         let name = &member.name;
-        return Err(format!("{name} follows a leader, {leader}, so the cluster needs no recovery"));
+        bail!("{name} follows a leader, {leader}, so the cluster needs no recovery");
     }
     let answering: BTreeMap<NodeId, &str> = members
         .iter()
@@ -235,17 +234,17 @@ fn check(me: NodeId, members: &[Member], voters: &Groups) -> Result<(), String> 
         .map(|member| (member.node, member.name.as_str()))
         .collect();
     if voters.is_empty() {
-        return Err("this agent doesn't know the voters: run the command on another node".to_owned());
+        bail!("this agent doesn't know the voters: run the command on another node");
     }
     if is_majority(voters, |voter| answering.contains_key(&voter)) {
-        return Err(format!(
+        bail!(
             "a majority of the voters answers ({}), so they can elect a leader: see `holdfast raft status`",
             answering.into_values().collect::<Vec<_>>().join(", ")
-        ));
+        );
     }
     let newest = states().max_by_key(|(member, state)| (state.last, member.node == me));
     match newest {
-        Some((member, _)) if member.node != me => Err(format!(
+        Some((member, _)) if member.node != me => Err(format_err!(
             "{0} has newer entries than this node: run `holdfast raft recover` on {0}",
             member.name
         )),
@@ -279,24 +278,24 @@ mod tests {
 
     #[test]
     fn the_newest_of_a_minority_may_recover_the_cluster() {
-        assert_eq!(check(ME, &members([Some(9), None, None, Some(9)]), &voters(&[&[1, 2, 3]])), Ok(()));
-        let error = check(ME, &members([Some(8), None, None, Some(9)]), &voters(&[&[1, 2, 3]])).unwrap_err();
+        check(ME, &members([Some(9), None, None, Some(9)]), &voters(&[&[1, 2, 3]])).unwrap();
+        let error = check(ME, &members([Some(8), None, None, Some(9)]), &voters(&[&[1, 2, 3]]))
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("run `holdfast raft recover` on n4"), "{error}");
-        assert_eq!(
-            check(NodeId(4), &members([None, None, None, Some(9)]), &voters(&[&[1, 2, 3]])),
-            Ok(()),
-            "no voter is left"
-        );
+        check(NodeId(4), &members([None, None, None, Some(9)]), &voters(&[&[1, 2, 3]])).unwrap();
     }
 
     #[test]
     fn a_cluster_that_has_or_can_elect_a_leader_isnt_recovered() {
-        let error = check(ME, &members([Some(9), None, Some(7), None]), &voters(&[&[1, 2, 3]])).unwrap_err();
+        let error = check(ME, &members([Some(9), None, Some(7), None]), &voters(&[&[1, 2, 3]]))
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("majority of the voters answers (n1, n3)"), "{error}");
         let mut led = members([Some(9), None, None, Some(9)]);
         led[3].state.as_mut().unwrap().leader = Some(NodeId(2));
         assert_eq!(
-            check(ME, &led, &voters(&[&[1, 2, 3]])).unwrap_err(),
+            check(ME, &led, &voters(&[&[1, 2, 3]])).unwrap_err().to_string(),
             "n4 follows a leader, n2, so the cluster needs no recovery"
         );
     }
@@ -306,7 +305,7 @@ mod tests {
         // The first three were to be replaced by the last three, and the new ones can't be reached.
         let mut left = members([Some(9), Some(9), None, None]);
         left[3].votes = true;
-        assert_eq!(check(ME, &left, &voters(&[&[1, 2, 3], &[2, 3, 4]])), Ok(()));
-        assert!(check(ME, &left, &voters(&[&[1, 2, 3]])).unwrap_err().contains("majority"));
+        check(ME, &left, &voters(&[&[1, 2, 3], &[2, 3, 4]])).unwrap();
+        assert!(check(ME, &left, &voters(&[&[1, 2, 3]])).unwrap_err().to_string().contains("majority"));
     }
 }

@@ -6,7 +6,10 @@
 //! ends. If it is killed as well, its successor replaces the stopped keeper, since that doesn't answer.
 
 use crate::Confirmation;
-use cluster_core::ids::{ClusterId, NodeId};
+use cluster_core::{
+    any_error::{AnyError, Context as _, format_err},
+    ids::{ClusterId, NodeId},
+};
 use holdfast_common::{TlsFiles, kernel::ProcessHandle};
 use holdfast_guard::sys::{ProcessId, program};
 use holdfast_process::Kill;
@@ -92,24 +95,20 @@ pub fn main(argument: &str) -> ExitCode {
     }
 }
 
-fn run(argument: &str) -> Result<(), String> {
+fn run(argument: &str) -> Result<(), AnyError> {
     let order: FreezeOrder =
-        serde_json::from_str(argument).map_err(|_| "the agent starts it during a drill")?;
-    let tls = order.tls.clone().map(|[ca, cert, key]| Tls::load(&TlsFiles { ca, cert, key }));
-    let tls = tls.transpose().map_err(|error| error.to_string())?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| error.to_string())?;
+        serde_json::from_str(argument).map_err(|_| format_err!("the agent starts it during a drill"))?;
+    let tls = order.tls.clone().map(|[ca, cert, key]| Tls::load(&TlsFiles { ca, cert, key })).transpose()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(hold(&order, &Arc::new(Peers::new(tls))))
 }
 
-async fn hold(order: &FreezeOrder, peers: &Arc<Peers>) -> Result<(), String> {
-    let handle = |kind| signal(kind).map_err(|error| error.to_string());
-    let (mut term, mut int) = (handle(SignalKind::terminate())?, handle(SignalKind::interrupt())?);
+async fn hold(order: &FreezeOrder, peers: &Arc<Peers>) -> Result<(), AnyError> {
+    let (mut term, mut int) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let confirmation = Confirmation::new(peers, order.cluster, order.drill, &order.voters);
     // The agent first: it would start another keeper.
-    let _agent = Frozen::stop(order.agent).map_err(|error| format!("the agent can't be stopped: {error}"))?;
-    let _keeper =
-        Frozen::stop(order.keeper).map_err(|error| format!("the keeper can't be stopped: {error}"))?;
+    let _agent = Frozen::stop(order.agent).context("the agent can't be stopped")?;
+    let _keeper = Frozen::stop(order.keeper).context("the keeper can't be stopped")?;
     tokio::select! {
         () = tokio::time::sleep(Duration::from_millis(order.lasts_ms)) => {}
         () = confirmation.lost() => {}

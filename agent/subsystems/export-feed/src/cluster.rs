@@ -5,6 +5,7 @@
 
 use crate::{Parts, records};
 use cluster_core::{
+    any_error::AnyError,
     ids::RequestId,
     ledger::{Body, Event, Ledger, Reply},
     time::WallTime,
@@ -180,7 +181,7 @@ impl Progress {
             if !next.is_empty()
                 && let Err(why) = write(&parts, &next).await
             {
-                tracing::debug!(why, "how far the exports are isn't written");
+                tracing::debug!(%why, "how far the exports are isn't written");
                 if parts.consensus.status().role == Role::Leader {
                     self.restore(next);
                 }
@@ -199,16 +200,16 @@ impl Progress {
     }
 }
 
-async fn write(parts: &Parts, next: &BTreeMap<String, u64>) -> Result<(), String> {
+async fn write(parts: &Parts, next: &BTreeMap<String, u64>) -> Result<(), AnyError> {
     let Parts { replica, consensus, local, .. } = parts;
     let name = &local.identity.name;
     let actor = format!("node:{name}").into();
     let body = Body::ExportsAdvanced { next: next.clone() };
     let command = Replica::command_at(replica, WallTime::default(), actor, RequestId(0), body);
-    let (_, reply) = consensus.propose(command).await.map_err(|error| error.to_string())?;
+    let (_, reply) = consensus.propose(command).await?;
     match codec::decode_reply(&reply) {
-        Ok(Reply::Rejected(why)) => Err(why.to_string()),
+        Ok(Reply::Rejected(why)) => Err(AnyError::msg(why)),
         Ok(_) => Ok(()),
-        Err(error) => Err(error.to_string()),
+        Err(error) => Err(error.into()),
     }
 }

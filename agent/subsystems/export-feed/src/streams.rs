@@ -3,7 +3,10 @@
 //! A task looks at the files once a second. Guards write no times, so what a look finds new was written since the last
 //! one.
 
-use cluster_core::time::WallTime;
+use cluster_core::{
+    any_error::{AnyError, format_err},
+    time::WallTime,
+};
 use holdfast_common::{clock, files};
 use holdfast_guard::logs;
 use serde::{Deserialize, Serialize};
@@ -279,12 +282,12 @@ fn write(file: &Path, saved: &Saved) -> io::Result<()> {
     fs::rename(&successor, file)
 }
 
-fn read(file: &Path) -> Result<Option<Saved>, String> {
-    let Some(bytes) = files::read_if_there(file).map_err(|error| error.to_string())? else { return Ok(None) };
-    let saved: Saved = serde_json::from_slice(&bytes).map_err(|error| error.to_string())?;
+fn read(file: &Path) -> Result<Option<Saved>, AnyError> {
+    let Some(bytes) = files::read_if_there(file)? else { return Ok(None) };
+    let saved: Saved = serde_json::from_slice(&bytes)?;
     match saved.version {
         VERSION => Ok(Some(saved)),
-        newer => Err(format!("it has format {newer}, and this agent knows {VERSION}")),
+        newer => Err(format_err!("it has format {newer}, and this agent knows {VERSION}")),
     }
 }
 

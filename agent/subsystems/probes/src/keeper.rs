@@ -1,7 +1,7 @@
 //! Whether the keeper and the guards of this node run.
 
 use crate::{Finding, NodeProbe, ProbeContext, thread};
-use cluster_core::ledger::InstanceState;
+use cluster_core::{any_error::AnyError, ledger::InstanceState};
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_guard::{
     keeper::state::State as KeeperState,
@@ -71,11 +71,11 @@ async fn probe(context: &ProbeContext) -> Finding {
 }
 
 /// Blocks on the disk.
-fn find(guards: &Path) -> Result<Processes, String> {
-    let keeper = KeeperState::read(guards).map_err(|error| error.to_string())?;
+fn find(guards: &Path) -> Result<Processes, AnyError> {
+    let keeper = KeeperState::read(guards)?;
     let alive = |process: &ProcessId| process.is_alive().unwrap_or(false);
     let mut guarded = BTreeSet::new();
-    for instance in state::list(guards).map_err(|error| error.to_string())? {
+    for instance in state::list(guards)? {
         // A file that can't be read is reported by the agent itself.
         let Ok(state) = State::read(guards, instance) else { continue };
         if !matches!(state.phase, Phase::Ended { .. }) && state.guard.as_ref().is_some_and(alive) {

@@ -39,7 +39,7 @@ async fn probe(context: &ProbeContext) -> Vec<Finding> {
             Ok(Ok(Ok(1..))) => Ok(began.elapsed()),
             Ok(Ok(Ok(0))) => Err("it has no address".to_owned()),
             Ok(Ok(Err(error))) => Err(error.to_string()),
-            Ok(Err(why)) => Err(why),
+            Ok(Err(why)) => Err(why.to_string()),
             Err(_) => Err(format!("DNS gives no answer within {}", span_of(EACH_WITHIN))),
         };
         (name, found)

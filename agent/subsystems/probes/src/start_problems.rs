@@ -3,6 +3,7 @@
 
 use crate::thread;
 use cluster_core::{
+    any_error::AnyError,
     database::duty::Orders,
     ledger::{AddressProblem, DATABASE_PORT, FileSpec, Probe, Secret, WorkloadSpec},
     text::catalogue::{compose, secrets},
@@ -36,7 +37,7 @@ pub struct Problem {
 
 /// # Errors
 /// Why the host couldn't be examined.
-pub async fn find(specs: Vec<WorkloadSpec>, node: String) -> Result<Vec<Problem>, String> {
+pub async fn find(specs: Vec<WorkloadSpec>, node: String) -> Result<Vec<Problem>, AnyError> {
     await_secrets_of_databases(&specs).await;
     let of_engine = futures::future::join_all(specs.iter().map(problem_of_engine)).await;
     // A directory service or a file system may hang.
@@ -75,7 +76,7 @@ async fn problem_of_engine(spec: &WorkloadSpec) -> Option<Problem> {
 ///
 /// # Errors
 /// Why the host couldn't be examined.
-pub async fn obstacles(specs: Vec<WorkloadSpec>) -> Result<Vec<Problem>, String> {
+pub async fn obstacles(specs: Vec<WorkloadSpec>) -> Result<Vec<Problem>, AnyError> {
     thread::run(move || {
         specs
             .iter()

@@ -1,5 +1,6 @@
 //! Runs work that may hang in a thread of its own. A pool of threads would fill up with those that never return.
 
+use cluster_core::any_error::{AnyError, Context as _, format_err};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::oneshot;
 
@@ -26,14 +27,14 @@ impl Drop for Place {
 }
 
 /// Returns the result of `work`, or why it couldn't be run. If the caller gives up, the thread ends by itself.
-pub async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
-    let place = Place::take().ok_or("earlier probes still hang")?;
+pub async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, AnyError> {
+    let place = Place::take().context("earlier probes still hang")?;
     let (done, result) = oneshot::channel();
     let thread = std::thread::Builder::new().name("holdfast-probe".to_owned());
     let started = thread.spawn(move || {
         let _place = place;
         let _gave_up = done.send(work());
     });
-    started.map_err(|error| format!("no thread can be started: {error}"))?;
-    result.await.map_err(|_| "the probe panicked".to_owned())
+    started.context("no thread can be started")?;
+    result.await.map_err(|_| format_err!("the probe panicked"))
 }

@@ -257,17 +257,19 @@ fn conditions_can_use_all_documented_variables() {
 
 #[test]
 fn an_invalid_rule_is_rejected_with_one_sentence() {
-    let wrong = |over, text: &str| check_rule(&rule("Hot", over, text, 0)).unwrap_err();
+    let wrong = |over, text: &str| check_rule(&rule("Hot", over, text, 0)).unwrap_err().to_string();
     assert!(wrong(Over::Nodes, "severity == 'x'").contains("\"severity\" isn't known; there are name, zone"));
     assert!(wrong(Over::Nodes, "desired > 1").contains("\"desired\" isn't known"));
     assert!(wrong(Over::Workloads, "zone == 'a'").contains("\"zone\" isn't known; there are name, kind"));
     assert!(wrong(Over::Workloads, "name").contains("neither true nor false"));
     assert!(wrong(Over::Workloads, "name ==").contains("line 1, column"));
-    assert!(check_rule(&rule("NodeDead", Over::Nodes, "true", 0)).unwrap_err().contains("built-in"));
+    assert!(
+        check_rule(&rule("NodeDead", Over::Nodes, "true", 0)).unwrap_err().to_string().contains("built-in")
+    );
     let mut many = rule("Many", Over::Nodes, "true", 0);
     many.labels = (0..63).map(|n| (format!("l{n}"), String::new())).collect();
-    assert!(check_rule(&many).unwrap_err().contains("63 labels; at most 62"));
-    assert_eq!(check_rule(&full()), Ok(()));
+    assert!(check_rule(&many).unwrap_err().to_string().contains("63 labels; at most 62"));
+    check_rule(&full()).unwrap();
 }
 
 #[test]

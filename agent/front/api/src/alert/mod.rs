@@ -114,7 +114,7 @@ impl AlertService for Alerts {
             }
             let (delivered, detail) = match self.0.backend.tester.test(channel.clone()).await {
                 Ok(detail) => (true, detail),
-                Err(detail) => (false, detail),
+                Err(detail) => (false, detail.to_string()),
             };
             let summary = requests::CHANNEL_TESTED.with(&[&channel]);
             self.0.record(&call, &channel, summary).await;

@@ -9,6 +9,7 @@ use crate::{
     },
 };
 use cluster_core::{
+    any_error::format_err,
     database::{Database, volume::last_node_of},
     ids::NodeId,
     ledger::{Hooks, Ledger, NodeState, WorkloadSpec},
@@ -35,7 +36,8 @@ type Answer = Result<Vec<v1::StartProblem>, String>;
 pub async fn examine(api: &Api, specs: Vec<WorkloadSpec>) -> Result<Vec<v1::StartProblem>, Status> {
     let found =
         timeout(time_for(&specs), start_problems::find(specs, api.backend.identity.name.clone())).await;
-    let found = found.unwrap_or_else(|_| Err("a file system or the user database doesn't answer".to_owned()));
+    let found =
+        found.unwrap_or_else(|_| Err(format_err!("a file system or the user database doesn't answer")));
     let found = found.map_err(|why| errors::status(Code::Unavailable, "HOST_NOT_EXAMINED", why))?;
     let message =
         |start_problems::Problem { workload, text, certain }| v1::StartProblem { workload, text, certain };

@@ -3,6 +3,7 @@
 use crate::errors::invalid;
 use cluster_core::{
     alerting::Condition,
+    any_error::{AnyError, Context as _},
     driver::systemd::{service_of, why_needed_everywhere},
     ledger::{Ledger, WorkloadSpec},
 };
@@ -53,7 +54,7 @@ fn workload(spec: v1::WorkloadSpec) -> Result<WorkloadSpec, Status> {
         )));
     }
     let spec = from_wire(&spec).map_err(|why| wrong(why.to_string()))?;
-    check_texts(&spec).map_err(wrong)?;
+    check_texts(&spec).map_err(|why| wrong(why.to_string()))?;
     Ok(spec)
 }
 
@@ -92,10 +93,10 @@ pub fn check_units(ledger: &Ledger, specs: &[WorkloadSpec]) -> Result<(), Status
 }
 
 /// Checks the texts that the ledger doesn't read: builds may differ in what they accept.
-fn check_texts(spec: &WorkloadSpec) -> Result<(), String> {
+fn check_texts(spec: &WorkloadSpec) -> Result<(), AnyError> {
     for (key, condition) in [("require", &spec.placement.require), ("reserve", &spec.placement.reserve)] {
         if !condition.is_empty() {
-            Condition::of_place(condition).map_err(|why| format!("placement.{key}: {why}"))?;
+            Condition::of_place(condition).with_context(|| format!("placement.{key}"))?;
         }
     }
     spec.schedule.as_ref().map_or(Ok(()), check_schedule)

@@ -6,6 +6,7 @@ use crate::{
     request::{call::Call, leader::Api},
 };
 use cluster_core::{
+    any_error::{AnyError, format_err},
     database::volume::Volume,
     ids::NodeId,
     ledger::{Ledger, WorkloadSpec},
@@ -63,14 +64,16 @@ async fn estimate(
         if node == api.backend.identity.node {
             return estimate_here(request).await;
         }
-        estimate_elsewhere(api, call, node, request).await.map_err(|status| status.message().to_owned())
+        estimate_elsewhere(api, call, node, request)
+            .await
+            .map_err(|status| format_err!("{}", status.message()))
     };
     // The rest of the time is for the answer to the client.
     let limit = ANSWER_WITHIN.min(call.remaining() * 9 / 10);
     let answer = timeout(limit, answer).await;
-    let estimate = match answer.unwrap_or_else(|_| Err(format!("no answer within {}", span_of(limit)))) {
+    let estimate = match answer.unwrap_or_else(|_| Err(format_err!("no answer within {}", span_of(limit)))) {
         Ok(estimate) => estimate?,
-        Err(problem) => v1::StopEstimate { problem: Some(problem), ..Default::default() },
+        Err(problem) => v1::StopEstimate { problem: Some(problem.to_string()), ..Default::default() },
     };
     Some(v1::StopEstimate { node: api.with_view(|view| view.name(node)), ..estimate })
 }
@@ -85,7 +88,7 @@ async fn estimate_elsewhere(
     Ok(at(channel_to(api, call, node)?).estimate_stop(request).await?.into_inner().estimate)
 }
 
-async fn estimate_here(request: v1::EstimateStopRequest) -> Result<Option<v1::StopEstimate>, String> {
+async fn estimate_here(request: v1::EstimateStopRequest) -> Result<Option<v1::StopEstimate>, AnyError> {
     let paths = request.paths.into_iter().map(PathBuf::from).collect();
     let copying::StopEstimate { last_pass, is_lower_bound, entries, compared_bytes } =
         copying::estimate_stop(paths, &request.volumes, EXAMINED_FOR).await?;

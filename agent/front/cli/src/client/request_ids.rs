@@ -1,6 +1,7 @@
 //! The ids of the changes that this command asks for. The cluster carries out each of them once, however often it is
 //! sent. `--request-id` gives a repeated command the ids that it had before.
 
+use cluster_core::any_error::{AnyError, Context as _};
 use std::sync::{
     OnceLock,
     atomic::{AtomicU64, Ordering},
@@ -29,10 +30,10 @@ pub fn next() -> String {
 }
 
 /// Parses an id as an error shows it.
-pub fn parse(text: &str) -> Result<u64, String> {
+pub fn parse(text: &str) -> Result<u64, AnyError> {
     let digits = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     let id = u64::from_str_radix(text, 16).ok().filter(|id| digits && *id != 0);
-    id.ok_or_else(|| "an id has 16 hexadecimal digits; take the one that the error named".to_owned())
+    id.context("an id has 16 hexadecimal digits; take the one that the error named")
 }
 
 fn written(id: u64) -> String {
@@ -48,7 +49,7 @@ mod tests {
         let first = first();
         let ids = [next(), next(), next()];
         assert!(ids[0] != ids[1] && ids[1] != ids[2]);
-        assert_eq!(parse(&first).map(written), Ok(first));
+        assert_eq!(parse(&first).map(written).unwrap(), first);
         for wrong in ["", "af", "0000000000000000", "+00000000000000a", "web"] {
             assert!(parse(wrong).is_err(), "{wrong}");
         }

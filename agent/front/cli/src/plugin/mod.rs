@@ -9,6 +9,7 @@ mod report;
 use super::{error::CliError, session::Session};
 use crate::client::{CliClient, ClientError};
 use clap::{Args, Subcommand};
+use cluster_core::any_error::{AnyError, format_err};
 use holdfast_config::duration::milliseconds;
 use holdfast_proto::v1::{
     GetNodeRequest, GetStatusRequest, GetStatusResponse, GetWorkloadRequest, ListFailuresRequest,
@@ -73,12 +74,12 @@ enum Subject {
     },
 }
 
-fn parse_timeout(text: &str) -> Result<Duration, String> {
+fn parse_timeout(text: &str) -> Result<Duration, AnyError> {
     let ms = match text.parse::<u64>() {
         Ok(seconds) => seconds.saturating_mul(1_000),
-        Err(_) => milliseconds(text).map_err(|error| error.to_string())?,
+        Err(_) => milliseconds(text)?,
     };
-    if ms == 0 { Err("the check needs some time".to_owned()) } else { Ok(Duration::from_millis(ms)) }
+    if ms == 0 { Err(format_err!("the check needs some time")) } else { Ok(Duration::from_millis(ms)) }
 }
 
 pub async fn run(session: &Session, args: CheckArgs) -> Result<u8, CliError> {

@@ -1,5 +1,6 @@
 //! Threshold ranges of monitoring plugins: `[@]START:END`.
 
+use cluster_core::any_error::{AnyError, Context as _, bail};
 use std::{fmt, str::FromStr};
 
 /// A value outside of it is a problem, or one inside if the range begins with `@`.
@@ -26,9 +27,9 @@ impl Range {
 }
 
 impl FromStr for Range {
-    type Err = String;
+    type Err = AnyError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, AnyError> {
         let refused = || {
             format!(
                 "\"{}\" isn't a range; write 2 for at most 2, 3: for at least 3, 1:5 for both, or @1:5 for its opposite",
@@ -40,7 +41,7 @@ impl FromStr for Range {
             None => (false, text),
         };
         let number =
-            |text: &str| text.parse::<f64>().ok().filter(|number| number.is_finite()).ok_or_else(refused);
+            |text: &str| text.parse::<f64>().ok().filter(|number| number.is_finite()).with_context(refused);
         let (start, end) = match bounds.split_once(':') {
             None => (0.0, number(bounds)?),
             Some((start, end)) => {
@@ -53,9 +54,9 @@ impl FromStr for Range {
             }
         };
         if start > end {
-            return Err(format!(
+            bail!(
                 "the range \"{text}\" ends before it begins; write {end}:{start}, or @{end}:{start} for its opposite"
-            ));
+            );
         }
         Ok(Self { start, end, alerts_inside, text: text.to_owned() })
     }
@@ -94,8 +95,8 @@ mod tests {
     #[test]
     fn what_is_no_range_gets_an_example() {
         for text in ["", "@", "a", "1:b", "10%", "1..5", "nan", "inf"] {
-            assert!(text.parse::<Range>().unwrap_err().contains("3: for at least 3"), "{text}");
+            assert!(text.parse::<Range>().unwrap_err().to_string().contains("3: for at least 3"), "{text}");
         }
-        assert!("5:1".parse::<Range>().unwrap_err().contains("write 1:5"));
+        assert!("5:1".parse::<Range>().unwrap_err().to_string().contains("write 1:5"));
     }
 }

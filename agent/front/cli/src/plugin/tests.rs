@@ -54,7 +54,7 @@ fn usage_errors_are_recognized_as_those_of_a_plugin() {
 
 #[test]
 fn a_timeout_is_a_number_of_seconds_or_a_duration() {
-    assert_eq!(parse_timeout("10"), Ok(Duration::from_secs(10)));
-    assert_eq!(parse_timeout("500ms"), Ok(Duration::from_millis(500)));
-    assert!(parse_timeout("soon").unwrap_err().contains("10s") && parse_timeout("0").is_err());
+    assert_eq!(parse_timeout("10").unwrap(), Duration::from_secs(10));
+    assert_eq!(parse_timeout("500ms").unwrap(), Duration::from_millis(500));
+    assert!(parse_timeout("soon").unwrap_err().to_string().contains("10s") && parse_timeout("0").is_err());
 }

@@ -114,7 +114,7 @@ fn files_of(arguments: &[PathBuf], mistakes: &mut Vec<String>) -> Vec<PathBuf> {
                     );
                 }
             }
-            Err(mistake) => mistakes.push(mistake),
+            Err(mistake) => mistakes.push(mistake.to_string()),
         }
     }
     files

@@ -1,6 +1,7 @@
 //! The journal of this host: the native protocol of systemd-journald.
 
 use crate::{Answer, ExportType, Receiver, Record, SendError, receiver::syslog::severity, record::timestamp};
+use cluster_core::any_error::AnyError;
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_notify::settings::{FILE_PATH, Field, Shape, written};
 use rustix::{
@@ -25,7 +26,7 @@ const NAME_BYTES: usize = 64;
 pub const TYPE: ExportType = ExportType {
     name: "journald",
     fields: &[Field::optional("socket", Shape::Text).checked(|setting| match written(setting) {
-        Some(path) if !path.starts_with('/') => Err(FILE_PATH.to_owned()),
+        Some(path) if !path.starts_with('/') => Err(AnyError::msg(FILE_PATH)),
         _ => Ok(()),
     })],
     receiver: |settings| {

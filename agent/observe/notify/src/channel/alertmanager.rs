@@ -13,7 +13,11 @@ use crate::{
     settings::{CA, Field, PROXY, Shape, URL},
     sign, text,
 };
-use cluster_core::{alerting::Notice, time::WallTime};
+use cluster_core::{
+    alerting::Notice,
+    any_error::{AnyError, format_err},
+    time::WallTime,
+};
 use serde_json::{Map, Value, json};
 use std::time::Duration;
 
@@ -61,10 +65,12 @@ impl HttpSender for Config {
         self.ca.as_deref()
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), AnyError> {
         match self.username.is_some() == self.password.is_some() {
             true => Ok(()),
-            false => Err("an alertmanager channel has both `username` and `password`, or neither".to_owned()),
+            false => {
+                Err(format_err!("an alertmanager channel has both `username` and `password`, or neither"))
+            }
         }
     }
 

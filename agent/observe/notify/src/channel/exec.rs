@@ -11,7 +11,11 @@ use crate::{
     network::http::shown,
     settings::{Field, Shape},
 };
-use cluster_core::{text::catalogue::delivery, time::WallTime};
+use cluster_core::{
+    any_error::{AnyError, format_err},
+    text::catalogue::delivery,
+    time::WallTime,
+};
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_common::inherited;
 use holdfast_process::Kill;
@@ -49,8 +53,8 @@ impl Sender for Config {
         self.program().to_owned()
     }
 
-    fn check(&self) -> Result<(), String> {
-        if self.program().is_empty() { Err("the channel's command is empty".to_owned()) } else { Ok(()) }
+    fn check(&self) -> Result<(), AnyError> {
+        if self.program().is_empty() { Err(format_err!("the channel's command is empty")) } else { Ok(()) }
     }
 
     fn deliver<'a>(&'a self, attempt: Attempt<'a>) -> BoxFuture<'a, Result<String, SendError>> {

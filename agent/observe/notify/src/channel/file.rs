@@ -6,7 +6,7 @@ use crate::{
     message::Message,
     settings::{FILE_PATH, Field, Shape, written},
 };
-use cluster_core::{text::catalogue::delivery, time::WallTime};
+use cluster_core::{any_error::AnyError, text::catalogue::delivery, time::WallTime};
 use futures::{FutureExt as _, future::BoxFuture};
 use std::{
     fs::OpenOptions,
@@ -16,7 +16,7 @@ use std::{
 pub const TYPE: ChannelType = ChannelType::for_programs(
     "file",
     &[Field::required("path", Shape::Text, "\"/…\"").checked(|setting| match written(setting) {
-        Some(path) if !path.starts_with('/') => Err(FILE_PATH.to_owned()),
+        Some(path) if !path.starts_with('/') => Err(AnyError::msg(FILE_PATH)),
         _ => Ok(()),
     })],
     |settings| Ok(Box::new(File { path: settings.required("path") })),

@@ -4,7 +4,10 @@
 //! `smtp` sends them.
 
 use crate::{message::Message, sign, text};
-use cluster_core::time::WallTime;
+use cluster_core::{
+    any_error::{AnyError, Context as _},
+    time::WallTime,
+};
 use lettre::{
     Address,
     message::{
@@ -44,7 +47,7 @@ impl Header for AutoSubmitted {
 ///
 /// # Errors
 /// An address is invalid, or the mail can't be built.
-pub fn build(from: &str, to: &[String], message: &Message, now: WallTime) -> Result<Vec<u8>, String> {
+pub fn build(from: &str, to: &[String], message: &Message, now: WallTime) -> Result<Vec<u8>, AnyError> {
     let from = mailbox(from)?;
     let to = to.iter().map(|to| mailbox(to)).collect::<Result<Mailboxes, _>>()?;
     let domain = from.email.domain().to_owned();
@@ -62,7 +65,7 @@ pub fn build(from: &str, to: &[String], message: &Message, now: WallTime) -> Res
         mail = mail.in_reply_to(threads[0].clone()).references(threads.join(" "));
     }
     let bodies = MultiPart::alternative_plain_html(message.words.text.clone(), message.words.html.clone());
-    let mut mail = mail.multipart(bodies).map_err(|cause| format!("the mail can't be written: {cause}"))?;
+    let mut mail = mail.multipart(bodies).context("the mail can't be written")?;
     mail.headers_mut().set(header::From::from(Mailboxes::from(from)));
     mail.headers_mut().set(header::To::from(to));
     Ok(mail.formatted())
@@ -97,13 +100,13 @@ fn threads(message: &Message, domain: &str) -> Vec<String> {
 
 /// # Errors
 /// `text` isn't a mail address.
-pub fn address(text: &str) -> Result<Address, String> {
+pub fn address(text: &str) -> Result<Address, AnyError> {
     mailbox(text).map(|mailbox| mailbox.email)
 }
 
-fn mailbox(text: &str) -> Result<Mailbox, String> {
+fn mailbox(text: &str) -> Result<Mailbox, AnyError> {
     let mailbox = text.parse().ok().or_else(|| mailbox_with_underscores(text));
-    mailbox.ok_or_else(|| format!("\"{}\" isn't a mail address", text::cut(text, 100)))
+    mailbox.with_context(|| format!("\"{}\" isn't a mail address", text::cut(text, 100)))
 }
 
 /// Domains in private networks may contain `_`, which lettre refuses. It checks the address with a letter in that place.

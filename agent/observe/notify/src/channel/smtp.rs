@@ -18,6 +18,7 @@ use crate::{
     settings::{CA, Field, SettingError, Settings, Shape, written},
 };
 use cluster_core::{
+    any_error::{AnyError, bail, format_err},
     ledger::Setting,
     text::{Text, ToText, catalogue::delivery},
     time::WallTime,
@@ -75,14 +76,14 @@ pub const TYPE: ChannelType = ChannelType {
     )
 };
 
-fn check_host(setting: &Setting) -> Result<(), String> {
+fn check_host(setting: &Setting) -> Result<(), AnyError> {
     let is_host = |text: &str| {
         let is_address = text.trim_matches(['[', ']']).parse::<std::net::IpAddr>().is_ok();
         is_address || !text.contains(|c: char| c.is_whitespace() || ":/@".contains(c))
     };
     match written(setting) {
         Some(text) if !is_host(text.trim()) => {
-            Err("it isn't a host; write one like \"mail.example.org\", and its port as `port`".to_owned())
+            Err(format_err!("it isn't a host; write one like \"mail.example.org\", and its port as `port`"))
         }
         _ => Ok(()),
     }
@@ -114,7 +115,7 @@ impl Sender for Config {
         format!("{}:{}", self.host, self.port())
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), AnyError> {
         self.check()
     }
 
@@ -166,18 +167,18 @@ impl Config {
 
     /// # Errors
     /// A setting is invalid, such as an address.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), AnyError> {
         mail::address(&self.from)?;
         if self.to.is_empty() || self.to.len() > RECIPIENTS_MAX {
-            return Err(format!("`to` must have 1 to {RECIPIENTS_MAX} addresses, not {}", self.to.len()));
+            bail!("`to` must have 1 to {RECIPIENTS_MAX} addresses, not {}", self.to.len());
         }
         if self.username.is_some() != self.password.is_some() {
-            return Err("an smtp channel has both `username` and `password`, or neither".to_owned());
+            bail!("an smtp channel has both `username` and `password`, or neither");
         }
         if let Some(hello) = &self.hello
             && (hello.len() > HELLO_CHARS || !hello.bytes().all(|b| b.is_ascii_graphic()))
         {
-            return Err("`hello` isn't a host's name; write one like \"alerts.example.org\"".to_owned());
+            bail!("`hello` isn't a host's name; write one like \"alerts.example.org\"");
         }
         self.to.iter().try_for_each(|to| mail::address(to).map(|_| ()))
     }

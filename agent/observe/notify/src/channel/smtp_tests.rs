@@ -265,11 +265,11 @@ fn invalid_settings_are_found_before_sending() {
         [("no address", "a@example.org"), ("a@example.org", "a@"), ("a@example.org", "a@b\r\nBcc: c@d")]
     {
         let bad = Config { from: from.into(), ..config(address, &[to]) };
-        assert!(bad.check().unwrap_err().contains("isn't a mail address"), "{from} {to}");
+        assert!(bad.check().unwrap_err().to_string().contains("isn't a mail address"), "{from} {to}");
     }
     assert!(config(address, &[]).check().is_err());
     let half = Config { username: Some("me".into()), ..config(address, &["a@example.org"]) };
-    assert!(half.check().unwrap_err().contains("`password`"));
+    assert!(half.check().unwrap_err().to_string().contains("`password`"));
     for (tls, port) in [(Tls::StartTls, 587), (Tls::Implicit, 465), (Tls::None, 25)] {
         assert_eq!(Config { tls, port: None, ..config(address, &[]) }.port(), port);
     }
@@ -314,5 +314,5 @@ async fn ehlo_contains_a_host_name() {
     send(&host, &message(vec![notice(1)])).await.unwrap_err();
     let line = heard.recv().unwrap();
     assert!(!line.contains("127.0.0.1") && !line.contains("localhost") && line.len() > 7, "{line}");
-    assert!(Config { hello: Some("a b".into()), ..own }.check().unwrap_err().contains("`hello`"));
+    assert!(Config { hello: Some("a b".into()), ..own }.check().unwrap_err().to_string().contains("`hello`"));
 }

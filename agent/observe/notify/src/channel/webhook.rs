@@ -10,7 +10,11 @@ use crate::{
     secret::SecretValue,
     settings::{CA, Field, PROXY, Shape, URL, written},
 };
-use cluster_core::{ledger::Setting, time::WallTime};
+use cluster_core::{
+    any_error::{AnyError, format_err},
+    ledger::Setting,
+    time::WallTime,
+};
 use standardwebhooks::{HEADER_WEBHOOK_ID, HEADER_WEBHOOK_SIGNATURE, HEADER_WEBHOOK_TIMESTAMP, Webhook};
 use std::{collections::BTreeMap, fmt};
 
@@ -75,21 +79,20 @@ impl fmt::Debug for Config {
     }
 }
 
-fn check_secret(setting: &Setting) -> Result<(), String> {
+fn check_secret(setting: &Setting) -> Result<(), AnyError> {
     let is_signing_secret = |text: &str| {
         let key = text.trim().strip_prefix("whsec_").filter(|key| !key.is_empty());
         key.is_some_and(|key| Webhook::new(key).is_ok())
     };
     match written(setting) {
-        Some(text) if !is_signing_secret(text) => {
-            Err("it isn't \"whsec_\" followed by base64; copy the receiver's signing secret unchanged"
-                .to_owned())
-        }
+        Some(text) if !is_signing_secret(text) => Err(format_err!(
+            "it isn't \"whsec_\" followed by base64; copy the receiver's signing secret unchanged"
+        )),
         _ => Ok(()),
     }
 }
 
-fn check_headers(setting: &Setting) -> Result<(), String> {
+fn check_headers(setting: &Setting) -> Result<(), AnyError> {
     let Setting::Pairs(headers) = setting else { return Ok(()) };
     let token = |b: u8| b.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&b);
     let good = |name: &str, value: &str| {
@@ -98,7 +101,7 @@ fn check_headers(setting: &Setting) -> Result<(), String> {
     match headers.iter().find(|(name, value)| !good(name, value)) {
         None => Ok(()),
         Some((name, _)) => {
-            Err(format!("\"{}\" can't be a header; names are like X-Team", name.escape_debug()))
+            Err(format_err!("\"{}\" can't be a header; names are like X-Team", name.escape_debug()))
         }
     }
 }

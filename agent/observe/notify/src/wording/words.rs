@@ -18,7 +18,12 @@ use crate::{
     message::{self, Language, Message, Style, Words},
     text::{cut, cut_title, one_line, plain},
 };
-use cluster_core::{alerting::Notice, ledger::Phase, limits::TEMPLATE_BYTES};
+use cluster_core::{
+    alerting::Notice,
+    any_error::{AnyError, bail, format_err},
+    ledger::Phase,
+    limits::TEMPLATE_BYTES,
+};
 use minijinja::{
     AutoEscape, Environment, ErrorKind, UndefinedBehavior, Value, context,
     syntax::SyntaxConfig,
@@ -143,15 +148,15 @@ fn is_blank(text: &str) -> bool {
 ///
 /// # Errors
 /// The template is invalid. The message names the line.
-pub fn check(template: &str) -> Result<(), String> {
+pub fn check(template: &str) -> Result<(), AnyError> {
     if template.len() > TEMPLATE_BYTES {
-        return Err(format!("the template is longer than {TEMPLATE_BYTES} bytes"));
+        bail!("the template is longer than {TEMPLATE_BYTES} bytes");
     }
     let environment = environment();
     for status in [Phase::Firing, Phase::Resolved] {
         let (sample, phrases) = (message::sample(status), phrases::of(Language::English));
         fill(&environment, template, context(&sample, phrases, "", Brevity::Whole), SURPLUS_BYTES)
-            .map_err(|why| format!("{why}; {}", variables::known()))?;
+            .map_err(|why| format_err!("{why}; {}", variables::known()))?;
     }
     Ok(())
 }
@@ -179,7 +184,7 @@ fn fill(
     template: &str,
     context: Value,
     limit: usize,
-) -> Result<String, String> {
+) -> Result<String, AnyError> {
     let compiled = compile(environment, template);
     compiled.and_then(|compiled| bounded::render(&compiled, context, limit)).map_err(|error| {
         let line = error.line().unwrap_or(1);
@@ -190,7 +195,10 @@ fn fill(
             Some((name, None)) => format!("there is no variable {name}"),
             None => error.detail().map_or_else(|| error.kind().to_string(), str::to_owned),
         };
-        format!("line {line} of the channel's template can't be used: {what}, in \"{}\"", cut(at.trim(), 80))
+        format_err!(
+            "line {line} of the channel's template can't be used: {what}, in \"{}\"",
+            cut(at.trim(), 80)
+        )
     })
 }
 

@@ -128,13 +128,13 @@ fn a_user_s_template_replaces_the_text_and_markdown() {
 
 #[test]
 fn a_bad_template_names_its_line() {
-    let why = check("ok\n{{ status }}\n{{ stauts }}").unwrap_err();
+    let why = check("ok\n{{ status }}\n{{ stauts }}").unwrap_err().to_string();
     assert!(why.starts_with("line 3 of the channel's template") && why.contains("{{ stauts }}"), "{why}");
-    let why = check("{% for a in alerts %}\n{{ a.sumary }}\n{% endfor %}").unwrap_err();
+    let why = check("{% for a in alerts %}\n{{ a.sumary }}\n{% endfor %}").unwrap_err().to_string();
     assert!(why.starts_with("line 2"), "{why}");
-    let why = check("a\n\n{% if %}").unwrap_err();
+    let why = check("a\n\n{% if %}").unwrap_err().to_string();
     assert!(why.starts_with("line 3"), "{why}");
-    let why = check("{{ status | shout }}").unwrap_err();
+    let why = check("{{ status | shout }}").unwrap_err().to_string();
     assert!(why.starts_with("line 1") && why.contains("shout"), "{why}");
     check("{{ alerts[0].labels.whatever }}{% if alerts[0].ends_at %}{{ alerts[0].ends_at }}{% endif %}")
         .unwrap();
@@ -143,7 +143,7 @@ fn a_bad_template_names_its_line() {
 #[test]
 fn endless_and_long_templates_are_refused() {
     let endless = "{% for a in range(10000) %}{% for b in range(10000) %}x{% endfor %}{% endfor %}";
-    assert!(check(endless).unwrap_err().contains("line 1"));
+    assert!(check(endless).unwrap_err().to_string().contains("line 1"));
     assert!(check(&"x".repeat(20_000)).is_err());
     let long = words(vec![notice(1)], &of("{% for a in range(2000) %}节{% endfor %}"), 1_000);
     assert!(long.text.len() <= 1_000 && long.text.len() > 990, "{}", long.text.len());
@@ -152,7 +152,7 @@ fn endless_and_long_templates_are_refused() {
 #[test]
 fn a_template_that_would_write_gigabytes_is_cut() {
     let template = "{% for a in range(10000) %}{{ 'and ' * (a + 100000) }}{% endfor %}";
-    assert_eq!(check(template), Ok(()));
+    check(template).unwrap();
     assert_eq!(words(vec![notice(1)], &of(template), 11).text, "and and …");
     let short = variable(template, &message(vec![notice(1)]), Language::English, VARIABLE_CHARS).unwrap();
     assert!(
@@ -417,7 +417,7 @@ fn default_text_replaces_a_blank_result() {
 
 #[test]
 fn error_of_an_unknown_variable_lists_the_known_ones() {
-    let why = check("{{ alerts[0].sumary }}").unwrap_err();
+    let why = check("{{ alerts[0].sumary }}").unwrap_err().to_string();
     assert!(why.contains("there is no variable sumary; did you mean summary?"), "{why}");
     for known in variables::OF_MESSAGE.iter().chain(&variables::OF_ALERT) {
         assert!(why.contains(known), "{why}");
@@ -459,10 +459,10 @@ fn the_longest_chains_dont_overflow_the_stack() {
         let links = (TEMPLATE_BYTES - start.len() - end.len()) / link.len();
         check(&format!("{start}{}{end}", link.repeat(links)))
     };
-    assert_eq!(longest("{{ title", "|trim", " }}"), Ok(()));
-    assert_eq!(longest("{% if 0 %}", "{%elif 0%}", "{% endif %}"), Ok(()));
+    longest("{{ title", "|trim", " }}").unwrap();
+    longest("{% if 0 %}", "{%elif 0%}", "{% endif %}").unwrap();
     for link in [".a", "()", "|a"] {
-        let why = longest("{{ title", link, " }}").unwrap_err();
+        let why = longest("{{ title", link, " }}").unwrap_err().to_string();
         assert!(why.starts_with("line 1 of the channel's template can't be used"), "{why}");
     }
 }

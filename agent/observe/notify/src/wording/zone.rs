@@ -1,7 +1,10 @@
 //! The time zone in which a channel's messages tell times.
 
 use crate::text;
-use cluster_core::time::WallTime;
+use cluster_core::{
+    any_error::{AnyError, format_err},
+    time::WallTime,
+};
 use jiff::{
     Timestamp, ZonedDateTime,
     tz::{TimeZone, TimeZoneDatabase},
@@ -16,10 +19,10 @@ impl Zone {
     ///
     /// # Errors
     /// There is no such zone.
-    pub fn named(name: &str) -> Result<Self, String> {
+    pub fn named(name: &str) -> Result<Self, AnyError> {
         match TimeZoneDatabase::bundled().get(name) {
             Ok(zone) if !zone.is_unknown() => Ok(Self(Some(zone))),
-            _ => Err(format!(
+            _ => Err(format_err!(
                 "there is no time zone \"{}\"; name one like \"Asia/Shanghai\" or \"UTC\"",
                 text::cut(name, 40).escape_debug()
             )),
@@ -71,7 +74,10 @@ mod tests {
     #[test]
     fn unknown_zones_are_refused() {
         for wrong in ["Asia/Beijing", "+08:00", "", "Etc/Unknown"] {
-            assert!(Zone::named(wrong).unwrap_err().starts_with("there is no time zone"), "{wrong}");
+            assert!(
+                Zone::named(wrong).unwrap_err().to_string().starts_with("there is no time zone"),
+                "{wrong}"
+            );
         }
     }
 }

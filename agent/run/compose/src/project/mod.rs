@@ -8,7 +8,10 @@ pub use paths::{
 
 use crate::{Error, image_reference, packing};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use cluster_core::ledger::{FileSource, PinnedImage, WorkloadSpec};
+use cluster_core::{
+    any_error::AnyError,
+    ledger::{FileSource, PinnedImage, WorkloadSpec},
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::{
@@ -386,7 +389,7 @@ impl Project {
     }
 
     /// The value of the project's secret. Fails with the reason why the project is too large for one.
-    pub fn pack(&self) -> Result<Vec<u8>, String> {
+    pub fn pack(&self) -> Result<Vec<u8>, AnyError> {
         packing::pack(self.encode(), self.as_compose)
     }
 

@@ -248,7 +248,7 @@ impl Draft {
         translation.project.limits = Limits::of(&self.spec);
         imports::record_choice(&mut translation.project, &target);
         let value = translation.project.pack().unwrap_or_else(|why| {
-            translation.refusals.push(why);
+            translation.refusals.push(why.to_string());
             Vec::new()
         });
         let origin = imports::origin(&translation.project, &target, &self.spec);

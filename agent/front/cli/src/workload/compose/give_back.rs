@@ -13,6 +13,7 @@ use crate::{
     workload::stop,
 };
 use clap::Args;
+use cluster_core::any_error::{AnyError, format_err};
 use holdfast_compose::{config::Request, project::Project, storage::Storage};
 use holdfast_config::workload::message::from_wire;
 use holdfast_docker::project::{GiveBack, host_identity};
@@ -48,7 +49,7 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
     let node = check_host(client, &workload).await?;
     loans::check_returned(client, &node, &project.loans).await?;
     let unchanged = |error: &dyn std::fmt::Display| {
-        failure!(DataAtRisk, "{shown} wasn't given back: {}", clean(&error.to_string()))
+        failure!(NotDone, "{shown} wasn't given back: {}", clean(&error.to_string()))
     };
     let data = Path::new(spec.data_directory().unwrap_or_default());
     check_data(&workload, &project, data).map_err(|why| unchanged(&why))?;
@@ -120,18 +121,18 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
 }
 
 /// Fails unless the data is that of the present version. An incomplete copy must never replace its original.
-fn check_data(workload: &Workload, project: &Project, data: &Path) -> Result<(), String> {
+fn check_data(workload: &Workload, project: &Project, data: &Path) -> Result<(), AnyError> {
     let name = or_dash(&workload.name);
     let why = if workload.instances.iter().any(|instance| instance.awaits_restore) {
         "its data isn't restored yet"
-    } else if Storage::open(data).map_err(|error| error.to_string())?.awaits_start(project) {
+    } else if Storage::open(data)?.awaits_start(project) {
         "its data doesn't have the changes of the last `apply` yet"
     } else {
         return Ok(());
     };
     Err(match workload.stopped {
-        true => format!("{why}; first run `holdfast workload start {name}`"),
-        false => format!(
+        true => format_err!("{why}; first run `holdfast workload start {name}`"),
+        false => format_err!(
             "{why}; wait until it runs. If it can't start, undo an update by applying the earlier files, and an \
              adoption with `holdfast workload delete {name}`"
         ),

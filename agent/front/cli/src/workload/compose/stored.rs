@@ -43,8 +43,10 @@ impl Stored {
         let file = workload.spec.as_ref().and_then(|spec| spec.files.get(&path)?.source.clone());
         let Some(Source::Secret(secret)) = file else { return Ok(Some(Self { workload, project: None })) };
         let value = client.get_secret(GetSecretRequest { name: secret.clone() }).await.map_err(|error| {
-            CliError::Other(format_err!("the present version of {name} can't be read: {error}. If its secret is lost for good, delete the \
-                 workload, which keeps its data, and apply it again"))
+            CliError::Other(format_err!(
+                "the present version of {name} can't be read: {error}. If its secret is lost for good, delete the \
+                 workload, which keeps its data, and apply it again"
+            ))
         })?;
         let project = Project::decode(&value.value).map_err(super::invalid)?;
         Ok(Some(Self { workload, project: Some((secret, project)) }))

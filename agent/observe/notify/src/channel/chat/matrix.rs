@@ -13,6 +13,7 @@ use crate::{
     sign, text,
 };
 use cluster_core::{
+    any_error::{AnyError, format_err},
     ledger::{Rate, Setting},
     time::WallTime,
 };
@@ -122,12 +123,11 @@ pub fn classify(answer: &Answer) -> Result<String, SendError> {
     }
 }
 
-fn check_room(setting: &Setting) -> Result<(), String> {
+fn check_room(setting: &Setting) -> Result<(), AnyError> {
     match written(setting) {
-        Some(id) if !id.starts_with('!') => {
-            Err("write the room's id, which begins with \"!\"; clients show it in the room's settings"
-                .to_owned())
-        }
+        Some(id) if !id.starts_with('!') => Err(format_err!(
+            "write the room's id, which begins with \"!\"; clients show it in the room's settings"
+        )),
         _ => Ok(()),
     }
 }

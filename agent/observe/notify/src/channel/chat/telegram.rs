@@ -12,6 +12,7 @@ use crate::{
     sign, text,
 };
 use cluster_core::{
+    any_error::{AnyError, format_err},
     ledger::{Rate, Setting},
     text::catalogue::delivery,
     time::WallTime,
@@ -117,12 +118,11 @@ pub fn classify(answer: &Answer) -> Result<String, SendError> {
     }
 }
 
-fn check_chat(setting: &Setting) -> Result<(), String> {
+fn check_chat(setting: &Setting) -> Result<(), AnyError> {
     match written(setting) {
-        Some(id) if id.parse::<i64>().is_err() && !id.starts_with('@') => {
-            Err("write the chat's number, like \"-1001234567890\", or \"@NAME\" of a public channel"
-                .to_owned())
-        }
+        Some(id) if id.parse::<i64>().is_err() && !id.starts_with('@') => Err(format_err!(
+            "write the chat's number, like \"-1001234567890\", or \"@NAME\" of a public channel"
+        )),
         _ => Ok(()),
     }
 }

@@ -15,7 +15,7 @@ use crate::{
     sign,
     wording::words,
 };
-use cluster_core::{text::catalogue::delivery, time::WallTime};
+use cluster_core::{any_error::AnyError, text::catalogue::delivery, time::WallTime};
 use futures::{FutureExt as _, future::BoxFuture};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -82,7 +82,7 @@ impl Sender for Config {
         http::host(self.url.as_deref().unwrap_or(URL))
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), AnyError> {
         numbers::check_one_template(&self.to)?;
         self.template_params.values().try_for_each(|template| words::check(template))
     }

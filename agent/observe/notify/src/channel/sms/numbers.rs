@@ -5,6 +5,7 @@ use crate::{
     network::http::{self, Classifier, Request},
     recipients::{self, SettledRecipients},
 };
+use cluster_core::any_error::{AnyError, bail, format_err};
 use futures::future::join_all;
 use std::time::Duration;
 
@@ -19,14 +20,14 @@ const MAINLAND_DIGITS: usize = 11;
 
 /// # Errors
 /// There is no number, there are too many, or one is invalid.
-pub fn check(numbers: &[String]) -> Result<(), String> {
+pub fn check(numbers: &[String]) -> Result<(), AnyError> {
     if numbers.is_empty() || numbers.len() > NUMBERS_MAX {
-        return Err(format!("`to` must have 1 to {NUMBERS_MAX} telephone numbers, not {}", numbers.len()));
+        bail!("`to` must have 1 to {NUMBERS_MAX} telephone numbers, not {}", numbers.len());
     }
     match numbers.iter().find(|number| !is_number(number)) {
         None => Ok(()),
         Some(odd) => {
-            Err(format!("\"{odd}\" in `to` isn't a telephone number: + and 7 to 15 digits are expected"))
+            Err(format_err!("\"{odd}\" in `to` isn't a telephone number: + and 7 to 15 digits are expected"))
         }
     }
 }
@@ -35,7 +36,7 @@ pub fn check(numbers: &[String]) -> Result<(), String> {
 ///
 /// # Errors
 /// As `check`, and for a number without its country code.
-pub fn check_international(numbers: &[String]) -> Result<(), String> {
+pub fn check_international(numbers: &[String]) -> Result<(), AnyError> {
     check(numbers)?;
     numbers.iter().find(|number| !number.starts_with('+')).map_or(Ok(()), |number| Err(no_country(number)))
 }
@@ -45,14 +46,14 @@ pub fn check_international(numbers: &[String]) -> Result<(), String> {
 ///
 /// # Errors
 /// As `check`, for a number without its country code, and for numbers that need different templates.
-pub fn check_one_template(numbers: &[String]) -> Result<(), String> {
+pub fn check_one_template(numbers: &[String]) -> Result<(), AnyError> {
     check(numbers)?;
     if let Some(number) = numbers.iter().find(|number| !number.starts_with('+') && !is_mainland(number)) {
         return Err(no_country(number));
     }
     let (mainland, abroad) = by_template(numbers);
     match (mainland.first(), abroad.first()) {
-        (Some(mainland), Some(abroad)) => Err(format!(
+        (Some(mainland), Some(abroad)) => Err(format_err!(
             "{mainland} and {abroad} in `to` need different templates, one for mainland China and one for other places; \
              make a channel for each"
         )),
@@ -60,8 +61,8 @@ pub fn check_one_template(numbers: &[String]) -> Result<(), String> {
     }
 }
 
-fn no_country(number: &str) -> String {
-    format!(
+fn no_country(number: &str) -> AnyError {
+    format_err!(
         "\"{number}\" in `to` has no country code; write it with + and the country code, like +8613800000000"
     )
 }
@@ -135,7 +136,7 @@ mod tests {
             check(&of(&[good])).unwrap();
         }
         for bad in ["", "+", "12345", "+86 138", "ops@example.org", "0123456789", "+1234567890123456"] {
-            let why = check(&of(&[bad])).unwrap_err();
+            let why = check(&of(&[bad])).unwrap_err().to_string();
             assert!(why.contains(&format!("\"{bad}\"")), "{why}");
         }
         assert!(check(&[]).is_err() && check(&vec!["13800000000".to_owned(); 101]).is_err());
@@ -144,14 +145,18 @@ mod tests {
     #[test]
     fn numbers_need_a_country_code() {
         check_international(&of(&["+15005550006"])).unwrap();
-        assert!(check_international(&of(&["5005550006"])).unwrap_err().contains("\"5005550006\""));
+        assert!(
+            check_international(&of(&["5005550006"])).unwrap_err().to_string().contains("\"5005550006\"")
+        );
         for mainland in ["13800000000", "8613800000000", "+8613800000000"] {
             check_one_template(&of(&[mainland])).unwrap();
             assert_eq!(international(mainland), "+8613800000000");
         }
         check_one_template(&of(&["+85212345678", "+15005550006"])).unwrap();
-        assert!(check_one_template(&of(&["85212345678"])).unwrap_err().contains("has no country"));
-        let mixed = check_one_template(&of(&["13800000000", "+85212345678"])).unwrap_err();
+        assert!(
+            check_one_template(&of(&["85212345678"])).unwrap_err().to_string().contains("has no country")
+        );
+        let mixed = check_one_template(&of(&["13800000000", "+85212345678"])).unwrap_err().to_string();
         assert!(mixed.contains("need different templates"), "{mixed}");
     }
 }

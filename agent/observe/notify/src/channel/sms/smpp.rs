@@ -20,7 +20,11 @@ use crate::{
     text,
     wording::words,
 };
-use cluster_core::{text::catalogue::delivery, time::WallTime};
+use cluster_core::{
+    any_error::{AnyError, format_err},
+    text::catalogue::delivery,
+    time::WallTime,
+};
 use futures::{FutureExt as _, future::BoxFuture};
 use rusmpp::{
     Command, CommandId,
@@ -113,7 +117,7 @@ impl Sender for Config {
         self.address()
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), AnyError> {
         self.check()
     }
 
@@ -167,7 +171,7 @@ impl Config {
     ///
     /// # Errors
     /// A setting is invalid. The message names it.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), AnyError> {
         check_field("system_id", &self.system_id, SYSTEM_ID_CHARS)?;
         if let Some(system_type) = &self.system_type {
             check_field("system_type", system_type, SYSTEM_TYPE_CHARS)?;
@@ -182,16 +186,16 @@ impl Config {
 
 /// # Errors
 /// The password is invalid. The message doesn't contain it.
-pub fn check_password(text: &str) -> Result<(), String> {
+pub fn check_password(text: &str) -> Result<(), AnyError> {
     check_field("password", text, PASSWORD_CHARS)
 }
 
-fn check_field(key: &str, text: &str, chars: usize) -> Result<(), String> {
+fn check_field(key: &str, text: &str, chars: usize) -> Result<(), AnyError> {
     let printable = text.bytes().all(|b| (b' '..=b'~').contains(&b));
     if printable && (1..=chars).contains(&text.len()) {
         return Ok(());
     }
-    Err(format!("`{key}` must have 1 to {chars} characters of ASCII, as SMPP allows no others"))
+    Err(format_err!("`{key}` must have 1 to {chars} characters of ASCII, as SMPP allows no others"))
 }
 
 /// Sends the message to all remaining numbers in one session, within `within`.

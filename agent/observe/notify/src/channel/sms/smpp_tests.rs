@@ -347,8 +347,8 @@ fn sender_type_is_derived_from_its_format() {
 #[test]
 fn settings_beyond_the_protocol_limits_are_refused() {
     let good = config("127.0.0.1:1".parse().unwrap(), &["+8613800000000"]);
-    assert_eq!(good.check(), Ok(()));
-    assert_eq!(Config { from: None, system_type: None, ..good.clone() }.check(), Ok(()));
+    good.check().unwrap();
+    Config { from: None, system_type: None, ..good.clone() }.check().unwrap();
     let long = "x".repeat(20);
     for (bad, key) in [
         (Config { system_id: long.clone(), ..good.clone() }, "`system_id`"),
@@ -358,11 +358,11 @@ fn settings_beyond_the_protocol_limits_are_refused() {
         (Config { from: Some("+12345678901234567".into()), ..good.clone() }, "`from`"),
         (Config { to: Vec::new(), ..good }, "`to`"),
     ] {
-        let why = bad.check().unwrap_err();
+        let why = bad.check().unwrap_err().to_string();
         assert!(why.contains(key), "{why}");
     }
     check_password("secret08").unwrap();
-    let why = check_password("secret089").unwrap_err();
+    let why = check_password("secret089").unwrap_err().to_string();
     assert!(why.contains("`password` must have 1 to 8") && !why.contains("secret089"), "{why}");
 }
 

@@ -15,7 +15,10 @@ use crate::{
     sign,
     wording::words,
 };
-use cluster_core::time::WallTime;
+use cluster_core::{
+    any_error::{AnyError, Context as _},
+    time::WallTime,
+};
 use futures::{FutureExt as _, future::BoxFuture};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, time::Duration};
@@ -91,7 +94,7 @@ impl Sender for Config {
         http::host(self.url.as_deref().unwrap_or(URL))
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), AnyError> {
         ordered(&self.template_params)?;
         numbers::check_one_template(&self.to)?;
         self.template_params.values().try_for_each(|template| words::check(template))
@@ -235,9 +238,9 @@ fn is_temporary(code: &str) -> bool {
 ///
 /// # Errors
 /// The names aren't "1", "2", … without a gap.
-pub fn ordered(variables: &BTreeMap<String, String>) -> Result<Vec<&str>, String> {
+pub fn ordered(variables: &BTreeMap<String, String>) -> Result<Vec<&str>, AnyError> {
     let in_order = (1..=variables.len()).map(|number| variables.get(&number.to_string()).map(String::as_str));
-    in_order.collect::<Option<Vec<_>>>().ok_or_else(|| {
+    in_order.collect::<Option<Vec<_>>>().with_context(|| {
         "`template_params` of a tencent_sms channel are numbered as in its template: \"1\", \"2\" and so on".to_owned()
     })
 }

@@ -164,7 +164,7 @@ fn variables_are_numbered() {
     assert_eq!(ordered(&eleven).unwrap()[8..], ["t9", "t10", "t11"]);
     assert!(ordered(&of(&[])).unwrap().is_empty());
     for bad in [["1", "3"], ["0", "1"], ["1", "node"]] {
-        assert!(ordered(&of(&bad)).unwrap_err().contains("template_params"), "{bad:?}");
+        assert!(ordered(&of(&bad)).unwrap_err().to_string().contains("template_params"), "{bad:?}");
     }
 }
 

@@ -12,7 +12,11 @@ use crate::{
     settings::{Field, NUMBERS, OTHER_URL, PROXY, SECRET_LIKE, Shape},
     sign, text,
 };
-use cluster_core::{text::catalogue::delivery, time::WallTime};
+use cluster_core::{
+    any_error::{AnyError, bail},
+    text::catalogue::delivery,
+    time::WallTime,
+};
 use futures::{FutureExt as _, future::BoxFuture};
 use std::time::Duration;
 
@@ -69,7 +73,7 @@ impl Sender for Config {
         http::host(self.url.as_deref().unwrap_or(URL))
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), AnyError> {
         self.check()
     }
 
@@ -85,12 +89,10 @@ impl Sender for Config {
 impl Config {
     /// # Errors
     /// A number has no country code, which Twilio requires.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), AnyError> {
         let from = &self.from;
         if from.len() > SHORT_CODE_DIGITS && from.bytes().all(|b| b.is_ascii_digit()) {
-            return Err(format!(
-                "`from` has no country code; write it with + and the country code, like +1{from}"
-            ));
+            bail!("`from` has no country code; write it with + and the country code, like +1{from}");
         }
         numbers::check_international(&self.to)
     }

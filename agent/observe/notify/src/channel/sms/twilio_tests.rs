@@ -105,9 +105,9 @@ fn answers_are_classified() {
 #[test]
 fn numbers_need_a_country_code() {
     config(None, &["+15005550010"]).check().unwrap();
-    assert!(config(None, &["5005550010"]).check().unwrap_err().contains("has no country"));
+    assert!(config(None, &["5005550010"]).check().unwrap_err().to_string().contains("has no country"));
     let from = |from: &str| Config { from: from.into(), ..config(None, &["+15005550010"]) }.check();
-    assert!(from("15005550006").unwrap_err().contains("`from`"));
+    assert!(from("15005550006").unwrap_err().to_string().contains("`from`"));
     for good in ["MG0123", "12345", "Holdfast", "+15005550006"] {
         from(good).unwrap();
     }
