@@ -1,6 +1,7 @@
 //! What a new agent does with what an earlier one has left.
 
 use super::*;
+use crate::ledger::MoveAfter;
 
 const ENDED: [Report; 1] = [Report::Ended { exit: None }];
 /// The report about it was lost with its agent.
@@ -75,14 +76,17 @@ fn a_host_that_may_be_a_clone_leaves_the_end_of_a_singleton_to_its_lease() {
 #[test]
 fn a_host_that_may_be_a_clone_leaves_the_end_of_an_unreadable_instance_to_its_lease() {
     for may_run_elsewhere in [false, true] {
-        let mut earlier = Rig::placed(singleton("db"));
-        earlier.script.report_running("db", 0);
-        let (instance, epoch) = {
-            let placement = earlier.script.placement("db", 0);
-            (placement.instance, placement.epoch)
-        };
-        earlier.script.ok(node_up("n1", 2, Some(epoch)));
-        let mut rig = Rig::after(earlier.script, BTreeMap::new(), Stored::default());
+        // Only a placement under the long lease outlasts the boot.
+        let mut spec = singleton("db");
+        spec.recovery.move_after = MoveAfter::Lost(300_000);
+        let mut script = Script::with(&["n1", "n2", "n3"]);
+        let (version, node) = (script.apply(spec), id("n1"));
+        let epoch = script.node("n1").long_epoch;
+        script.ok(Body::Placed { workload: "db".to_owned(), index: 0, version, node, epoch, restore: false });
+        script.report_running("db", 0);
+        let instance = script.placement("db", 0).instance;
+        script.ok(node_up("n1", 2, Some(script.epoch("n1"))));
+        let mut rig = Rig::after(script, BTreeMap::new(), Stored::default());
         rig.step(Event::Found(instance, unreadable(may_run_elsewhere)));
         rig.show_ledger();
         rig.exit(instance, Cause::Stopped);
