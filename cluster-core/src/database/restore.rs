@@ -48,7 +48,7 @@ pub struct End {
 /// Chooses the server with the most WAL that the archive may lack. An earlier field outweighs all later ones.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct FitnessForRestore {
-    /// It doesn't while something keeps it from its directory.
+    /// A server reports no software while it can't use its data directory.
     reports_software: bool,
     generation: Option<Generation>,
     has_every_commit: bool,

@@ -70,6 +70,7 @@ pub enum Found {
     Unreadable {
         /// For `status`.
         note: Text,
+        /// No guard runs for it, and this host may be a clone of the one on which it still runs.
         may_run_elsewhere: bool,
     },
 }

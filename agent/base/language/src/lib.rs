@@ -1,7 +1,7 @@
 //! Puts facts into words, in English or in simplified Chinese. No I/O.
 //!
 //! A text is translated by its code. Texts without a code, names, and the words of users and programs stay as they are.
-//! A sentence has its Chinese text beside it. `zh/` has those of single words, and of the rules for logs.
+//! A sentence has its Chinese text beside it. `zh/` has the translations of single words and of log rules.
 
 mod chinese;
 pub mod facts;

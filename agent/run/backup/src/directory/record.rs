@@ -23,7 +23,7 @@ const RESTORING: Generation = Generation(0);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub cluster: ClusterId,
-    /// See `during_restore`.
+    /// That of the placement that last wrote the directory, or `RESTORING`.
     pub generation: Generation,
     /// The directory was empty when the placement began, and no snapshot had content since. An empty directory is a sign
     /// of lost data otherwise.
