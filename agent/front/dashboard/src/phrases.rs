@@ -52,6 +52,44 @@ const fn after_quote(mut rest: &[u8]) -> Skipped<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::{fs, path::Path};
+
+    /// The string literals with which the arguments of a call begin.
+    fn literals(mut arguments: &str) -> Vec<&str> {
+        let mut found = Vec::new();
+        while let Some(open) = arguments.find(['"', ')', '&']).filter(|at| arguments[*at..].starts_with('"'))
+        {
+            let (text, rest) = arguments[open + 1..].split_once('"').unwrap();
+            found.push(text);
+            arguments = rest;
+        }
+        found
+    }
+
+    #[test]
+    fn each_phrase_shows_the_same_values_in_both_languages() {
+        let values = |text: &str| Vec::from_iter((0..10).filter(|n| text.contains(&format!("{{{n}}}"))));
+        let here = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let folders =
+            ["templates", "src", "src/pages"].map(|folder| fs::read_dir(here.join(folder)).unwrap());
+        let files = folders.into_iter().flatten().map(|entry| entry.unwrap().path());
+        let mut count = 0;
+        for file in files.filter(|file| file.is_file() && !file.ends_with("phrases.rs")) {
+            let source = fs::read_to_string(&file).unwrap();
+            let source = source.split("#[cfg(test)]").next().unwrap();
+            for (call, texts) in
+                [(" _(", 2), ("(_(", 2), (".say(", 2), (" _n(", 3), ("(_n(", 3), (".count(", 3)]
+            {
+                for (at, _) in source.match_indices(call) {
+                    let found = literals(&source[at + call.len()..]);
+                    let Some([english @ .., chinese]) = found.get(..texts) else { continue };
+                    assert!(english.iter().all(|text| values(text) == values(chinese)), "{found:?}");
+                    count += 1;
+                }
+            }
+        }
+        assert!(count > 400, "{count}");
+    }
 
     #[test]
     fn a_phrase_needs_its_chinese_text_with_the_same_values() {
