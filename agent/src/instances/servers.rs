@@ -32,10 +32,11 @@ impl Servers {
     pub fn order(&mut self, all: BTreeMap<InstanceId, Orders>, host: &Host, ledger: &Ledger, here: Here<'_>) {
         self.links.retain(|instance| all.contains_key(&instance));
         self.snapshots.clear();
-        let is_here =
-            |database: &Database<'_>| database.volume().is_none() && database.workload.has_copy_on(here.node);
+        let is_here = |database: &Database<'_>| {
+            database.postgresql().is_some() && database.workload.has_copy_on(here.node)
+        };
         let databases = Database::all(ledger).filter(is_here).filter(|database| !database.workload.deleted);
-        self.debian_clusters.watch(databases.map(|database| database.spec.path.clone().into()).collect());
+        self.debian_clusters.watch(databases.map(|database| database.spec.path.into()).collect());
         for (instance, orders) in all {
             let Some(database) = host.key_of(instance).and_then(|key| Database::named(ledger, &key.0)) else {
                 continue;
@@ -53,7 +54,7 @@ impl Servers {
 fn snapshots_of(database: &Database<'_>, here: Here<'_>) -> Option<Data> {
     Some(Data {
         settings: data::of_database(database, here)?,
-        every: Duration::from_millis(database.spec.backup.as_ref()?.every_ms),
+        every: Duration::from_millis(database.backup()?.every_ms),
         restored: false,
         reports_start: false,
     })

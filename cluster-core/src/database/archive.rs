@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     ids::NodeId,
-    ledger::{ArchiveContent, ArchiveReport, BackupOrder, BaseBackup},
+    ledger::{ArchiveContent, ArchiveReport, BackupOrder, BaseBackup, DatabaseOrigin},
     text::{Text, catalogue::databases},
     time::{WallTime, date_and_time},
 };
@@ -60,7 +60,7 @@ impl<'l> Database<'l> {
     /// What the repository that the file names had when a primary last read it.
     #[must_use]
     pub fn archive_content(&self) -> Option<&'l ArchiveContent> {
-        let to = &self.spec.archive.as_ref()?.to;
+        let to = &self.archive()?.to;
         self.roles.archiving.content.as_ref().filter(|content| content.to == *to)
     }
 
@@ -72,7 +72,7 @@ impl<'l> Database<'l> {
     /// Whether a primary has read backups with this secret. Before that, its value may be a wrong one.
     #[must_use]
     pub fn archive_is_opened_by(&self, secret: &str) -> bool {
-        let password = self.spec.archive.as_ref().and_then(|archive| archive.password.as_ref()?.name());
+        let password = self.archive().and_then(|archive| archive.password.as_ref()?.name());
         password == Some(secret) && self.newest_base_backup().is_some()
     }
 
@@ -110,9 +110,9 @@ impl<'l> Database<'l> {
     }
 
     fn test_order(&self) -> Option<TestOrder> {
-        let (every_ms, status) = (self.spec.archive.as_ref()?.test_every_ms, &self.roles.archiving);
+        let (every_ms, status) = (self.archive()?.test_every_ms, &self.roles.archiving);
         let has_backup =
-            self.archive_content()?.spans.last().is_some_and(|span| span.version == self.place().version);
+            self.archive_content()?.spans.last().is_some_and(|span| Some(span.version) == self.version());
         if !has_backup || self.is_being_upgraded() || (every_ms == 0 && !status.is_test_ordered) {
             return None;
         }
@@ -130,17 +130,22 @@ impl<'l> Database<'l> {
         Some(TestOrder { round: status.test_round, due_at: WallTime(due_ms) })
     }
 
+    /// The archive that a new database still has to begin with.
+    fn unread_origin(&self) -> Option<&'l DatabaseOrigin> {
+        self.postgresql()?.origin.as_ref().filter(|_| self.roles.system.is_none())
+    }
+
     /// The database whose archive this one is about to read, and the time that it needs of it.
     fn wanted_time(&self) -> Option<(&'l str, WallTime)> {
         if let Some(restore) = self.roles.restore.as_ref().filter(|restore| restore.download.is_none()) {
             return Some((self.name(), restore.point?.time().or(restore.ordered_at)?));
         }
-        let origin = self.spec.origin.as_ref().filter(|_| self.roles.system.is_none())?;
+        let origin = self.unread_origin()?;
         Some((&origin.workload, origin.at.unwrap_or(self.workload.created_at)))
     }
 
     fn is_still_to_archive(&self, time: WallTime) -> bool {
-        self.spec.archive.is_some()
+        self.archive().is_some()
             && self.leading().is_some()
             && self.archive_report().is_none_or(|report| report.reaches < time)
     }
@@ -150,14 +155,14 @@ impl<'l> Database<'l> {
         let branch = |database: &Database<'_>| {
             Some(Branch { system: database.roles.system?, timeline: database.leading()?.1.archive.timeline })
         };
-        match self.spec.origin.as_ref().filter(|_| self.roles.system.is_none()) {
+        match self.unread_origin() {
             Some(origin) => branch(&Database::named(self.ledger, &origin.workload)?),
             None => branch(self),
         }
     }
 
     pub(super) fn archive_orders(&self, me: NodeId) -> ArchiveOrders {
-        if self.spec.archive.is_none() && self.spec.origin.is_none() {
+        if self.postgresql().is_none_or(|spec| spec.archive.is_none() && spec.origin.is_none()) {
             return ArchiveOrders::default();
         }
         let wanted_times = Database::all(self.ledger).filter_map(|database| database.wanted_time());
@@ -184,7 +189,7 @@ impl<'l> Database<'l> {
     }
 
     pub(super) fn archive_troubles(&self) -> Vec<Trouble> {
-        if self.spec.archive.is_none() {
+        if self.archive().is_none() {
             return Vec::new();
         }
         let name = self.name();
@@ -207,7 +212,7 @@ impl<'l> Database<'l> {
     /// When a restore has last been proven to work.
     #[must_use]
     pub fn proof_of_backup(&self) -> Option<Text> {
-        let test = self.roles.archiving.last_passed_test.as_ref().filter(|_| self.spec.archive.is_some())?;
+        let test = self.roles.archiving.last_passed_test.as_ref().filter(|_| self.archive().is_some())?;
         Some(databases::LAST_TEST.with(&[
             &self.name(),
             &date_and_time(test.finished_at),

@@ -6,7 +6,8 @@ use super::{
 use crate::{
     ids::{Generation, InstanceId, LeaseEpoch, NodeId},
     ledger::{
-        ArchiveState, DATABASE_PORT, DataMark, DatabaseSpec, Fork, Loss, ServerTls, Subnet, VOLUME_PORT,
+        ArchiveState, DATABASE_PORT, DataMark, DatabaseSpec, Fork, Loss, ServerSpec, ServerTls, Subnet,
+        VOLUME_PORT,
     },
 };
 use core::time::Duration;
@@ -17,10 +18,11 @@ use std::collections::BTreeSet;
 /// clients of its address would reach a standby, and its start would compete with the promotion for CPU time.
 pub const STAYS_DOWN: Duration = Duration::from_secs(2);
 
-/// A server outlives the agent that started it, so this format is stable.
+/// A server outlives the agent that started it, so this format is stable. A server of PostgreSQL reads it as
+/// `Orders<DatabaseSpec>`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Orders {
-    pub spec: DatabaseSpec,
+pub struct Orders<Spec = ServerSpec> {
+    pub spec: Spec,
     /// That of the workload.
     pub version: u64,
     /// The database that is on its host becomes the first primary.
@@ -51,7 +53,7 @@ pub struct Orders {
     pub authorities: String,
 }
 
-impl Orders {
+impl Orders<DatabaseSpec> {
     /// For examining a host before the workload exists. The ids of the nodes only stand for their number.
     #[must_use]
     pub fn preview(spec: DatabaseSpec, servers: u32) -> Self {
@@ -156,13 +158,13 @@ impl Source {
 }
 
 impl Database<'_> {
-    /// The specification that the servers have now, which an upgrade changes.
+    /// The specification that PostgreSQL's servers have now, which an upgrade changes.
     #[must_use]
-    pub fn spec_in_force(&self) -> DatabaseSpec {
-        let mut spec = self.spec.clone();
-        spec.set_place(&self.place());
+    pub fn spec_in_force(&self) -> Option<DatabaseSpec> {
+        let mut spec = self.postgresql()?.clone();
+        self.roles.upgrade.iter().for_each(|upgrade| spec.set_place(upgrade.place()));
         spec.strict |= self.roles.commits_held_since().is_some();
-        spec
+        Some(spec)
     }
 
     /// The orders for this run of the server on `me`.
@@ -171,26 +173,28 @@ impl Database<'_> {
         let addresses =
             self.ledger.nodes.values().flat_map(|node| [&node.profile.address, &node.profile.second_address]);
         let authorities = self.ledger.access.authorities.iter().filter(|authority| {
-            self.volume().is_none() && authority.ends_at.is_none_or(|ends_at| ends_at > self.ledger.clock)
+            self.postgresql().is_some() && authority.ends_at.is_none_or(|ends_at| ends_at > self.ledger.clock)
         });
         Orders {
-            spec: self.spec_in_force(),
+            spec: self
+                .spec_in_force()
+                .map_or_else(|| self.kind.clone(), |spec| ServerSpec::Postgresql(Box::new(spec))),
             archive: self.archive_orders(me),
             upgrade: self.upgrade_orders(me),
             authorities: authorities.map(|authority| authority.certificate.as_str()).collect(),
             version: self.workload.version,
             takes_over: self.roles.primary.as_ref().is_none_or(|primary| primary.node == me)
-                && self.spec.from.as_ref() == Some(&self.ledger.node_name(me)),
+                && self.spec.from == Some(&self.ledger.node_name(me)),
             me,
             others: self.nodes().filter(|node| *node != me).collect(),
             hosts: addresses.filter(|address| !address.is_empty()).cloned().collect(),
             subnets: self.roles.subnets.beyond(me),
             secret: self.roles.secret.clone(),
             duty: self.duty(me, instance),
-            writes_snapshots: self.spec.backup.is_some() && self.backup_server() == Some(me),
+            writes_snapshots: self.backup().is_some() && self.backup_server() == Some(me),
             volume: self.volume().map(|volume| volume.orders(me)),
             other_databases: Database::all(self.ledger)
-                .filter(|other| other.name() != self.name() && other.volume().is_none())
+                .filter(|other| other.name() != self.name() && other.postgresql().is_some())
                 .map(|other| other.name().to_owned())
                 .collect(),
         }

@@ -31,18 +31,19 @@ pub(crate) use reserve::PROTECTED_WITH;
 use crate::{
     ids::{Generation, NodeId},
     ledger::{
-        Confirming, DatabaseSpec, InstanceState, Leading, Ledger, Mark, Placement, Primary, Roles,
-        ServerReport, ServerState, Workload,
+        ArchiveSpec, BackupSpec, Confirming, DatabaseSpec, InstanceState, Leading, Ledger, Mark, Placement,
+        Primary, RoleSpec, Roles, ServerReport, ServerSpec, ServerState, Storage, Workload, listed_name,
     },
     recovery::placement::is_candidate,
 };
 
-/// A workload that is a database.
+/// A workload whose replicas are servers with roles: those of PostgreSQL, or those of a volume.
 #[derive(Clone, Copy, Debug)]
 pub struct Database<'l> {
     pub ledger: &'l Ledger,
     pub workload: &'l Workload,
-    pub spec: &'l DatabaseSpec,
+    pub kind: &'l ServerSpec,
+    pub spec: RoleSpec<'l>,
     pub roles: &'l Roles,
 }
 
@@ -66,12 +67,8 @@ impl<'l> Server<'l> {
 impl<'l> Database<'l> {
     #[must_use]
     pub fn of(ledger: &'l Ledger, workload: &'l Workload) -> Option<Self> {
-        Some(Self {
-            ledger,
-            workload,
-            spec: workload.spec.storage.servers()?,
-            roles: workload.roles.as_deref()?,
-        })
+        let Storage::Servers(kind) = &workload.spec.storage else { return None };
+        Some(Self { ledger, workload, kind, spec: kind.roles(), roles: workload.roles.as_deref()? })
     }
 
     #[must_use]
@@ -86,6 +83,29 @@ impl<'l> Database<'l> {
     #[must_use]
     pub fn name(&self) -> &'l str {
         &self.workload.spec.name
+    }
+
+    /// That of the database, or of the volume's service.
+    #[must_use]
+    pub fn listed_name(&self) -> &'l str {
+        listed_name(self.name())
+    }
+
+    /// `None` for a volume.
+    #[must_use]
+    pub fn postgresql(&self) -> Option<&'l DatabaseSpec> {
+        self.workload.spec.storage.postgresql()
+    }
+
+    #[must_use]
+    pub fn archive(&self) -> Option<&'l ArchiveSpec> {
+        self.postgresql()?.archive.as_ref()
+    }
+
+    /// A volume's snapshots belong to its service.
+    #[must_use]
+    pub fn backup(&self) -> Option<&'l BackupSpec> {
+        self.postgresql()?.backup.as_ref()
     }
 
     pub fn servers(&self) -> impl Iterator<Item = Server<'l>> + use<'l> {

@@ -3,7 +3,7 @@
 use super::Database;
 use crate::{
     ids::NodeId,
-    ledger::{Confirming, Feature, Pace, ServerState, Standby, service_of_volume},
+    ledger::{Confirming, Feature, Pace, ServerState, Standby, listed_name},
     recovery::{
         reservations::Reservations,
         slot_needs::{Need, need},
@@ -193,7 +193,7 @@ impl Database<'_> {
     /// What speaks against running the database, or the volume's service, on this node.
     #[must_use]
     pub fn reservations(&self, node: NodeId) -> Reservations {
-        Reservations::of(self.ledger, service_of_volume(self.name()).unwrap_or(self.name()), node)
+        Reservations::of(self.ledger, listed_name(self.name()), node)
     }
 
     fn seen_by_primary(&self, node: NodeId) -> Standby {

@@ -112,7 +112,7 @@ impl Database<'_> {
     /// What has become of it, if it had its primary on this node when that was lost.
     #[must_use]
     pub fn after_loss_of(&self, node: NodeId, last_seen_at: WallTime) -> Option<Text> {
-        let has_lost_it = self.volume().is_none()
+        let has_lost_it = self.postgresql().is_some()
             && self.workload.has_copy_on(node)
             && self.roles.outages.spans.iter().any(|(from, _)| *from == last_seen_at);
         has_lost_it.then(|| match self.leading() {

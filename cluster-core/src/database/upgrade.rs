@@ -34,10 +34,12 @@ pub struct UpgradeOrders {
 }
 
 impl<'l> Database<'l> {
-    /// The version that the servers run, which may not be that of the file yet.
+    /// The version of PostgreSQL that the servers run, which may not be that of the file yet.
     #[must_use]
-    pub fn place(&self) -> VersionPlace {
-        self.roles.upgrade.as_ref().map_or_else(|| self.spec.place(), |upgrade| upgrade.place().clone())
+    pub fn version(&self) -> Option<u32> {
+        Some(
+            self.roles.upgrade.as_ref().map_or(self.postgresql()?.version, |upgrade| upgrade.place().version),
+        )
     }
 
     /// True until the new version has a primary, and during a rollback.
@@ -111,7 +113,7 @@ impl<'l> Database<'l> {
                 return Some(self.failed_on(node, why));
             }
         }
-        let (is_backing_up, backup_error) = match (&self.spec.archive, &self.spec.backup) {
+        let (is_backing_up, backup_error) = match (self.archive(), self.backup()) {
             (Some(_), _) => {
                 (self.roles.archiving.backup_order.is_some(), self.roles.archiving.backup_error.as_deref())
             }

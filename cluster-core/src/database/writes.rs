@@ -40,6 +40,8 @@ impl Database<'_> {
 
     /// Whether a commit completes only once a standby has confirmed it.
     pub(super) fn waits_for_standby(&self) -> bool {
-        self.spec_in_force().strict || self.roles.confirming != Confirming::Nobody
+        self.spec.strict
+            || self.roles.commits_held_since().is_some()
+            || self.roles.confirming != Confirming::Nobody
     }
 }

@@ -4,7 +4,7 @@ use super::{Group, copies_of};
 use crate::{
     database::{Database, volume::Volume},
     ids::NodeId,
-    ledger::{Ledger, Workload, service_of_volume},
+    ledger::{Ledger, Workload, listed_name},
     recovery::{node_loads::NodeLoads, relations::lacks_what_it_needs},
 };
 
@@ -21,7 +21,7 @@ pub(crate) struct Distance {
 impl Distance {
     /// `servers` is the workload that gets the copy.
     pub(crate) fn of(ledger: &Ledger, loads: &NodeLoads, servers: &str, id: NodeId) -> Self {
-        let name = service_of_volume(servers).unwrap_or(servers);
+        let name = listed_name(servers);
         let Some((group, node)) = Group::of(ledger, name).zip(ledger.nodes.get(&id)) else {
             return Self::default();
         };

@@ -86,7 +86,7 @@ impl Database<'_> {
     /// Whether it leads a group with a member in maintenance, which couldn't follow a planned switch. A host that shuts
     /// down stops that member in any case.
     pub(crate) fn is_held_by_its_group(&self) -> bool {
-        let name = self.volume().map_or(self.name(), |volume| volume.service_name);
+        let name = self.listed_name();
         let host = self.primary().and_then(|primary| self.ledger.nodes.get(&primary.node));
         let group = Group::of(self.ledger, name).filter(|group| group.is_led_by(name));
         group.is_some_and(|group| group.is_in_maintenance()) && !host.is_some_and(|host| host.stops)
@@ -97,8 +97,7 @@ impl<'l> Volume<'l> {
     /// The group whose host decides where this volume is mounted.
     #[must_use]
     pub fn followed_group(&self) -> Option<Group<'l>> {
-        let is_bound =
-            self.service()?.spec.storage.has_volume() && !self.copies.roles.volume.starts_at_source;
+        let is_bound = self.is_wanted() && !self.copies.roles.volume.starts_at_source;
         Group::of(self.copies.ledger, self.service_name)
             .filter(|group| is_bound && !group.is_led_by(self.service_name))
     }

@@ -104,7 +104,7 @@ impl Host {
         for (id, database) in servers {
             let role = database
                 .leading()
-                .filter(|(primary, _)| primary.instance == id && database.volume().is_none());
+                .filter(|(primary, _)| primary.instance == id && database.postgresql().is_some());
             self.instance_mut(id).server.set_epoch(role.map(|(primary, _)| primary.epoch));
             orders.insert(id, self.orders_for(id, &database));
             self.repeat_report(turn, id, &database);

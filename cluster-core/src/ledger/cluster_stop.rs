@@ -5,7 +5,8 @@
 //! quarantines or alerts.
 
 use super::{
-    AgentState, Body, Kind, Ledger, NodeState, Placement, RejectionReason, Reply, RoleChange, Slot, Workload,
+    AgentState, Body, Kind, Ledger, NodeState, Placement, RejectionReason, Reply, RoleChange, ServerSpec,
+    Slot, Storage, Workload,
     apply::{Entry, Outcome, reject},
     service_of_volume,
     validate::Checked,
@@ -33,15 +34,11 @@ enum Tier {
 
 impl Tier {
     fn of(workload: &Workload) -> Self {
-        let storage = &workload.spec.storage;
-        if workload.spec.is_volume() {
-            Self::Volume
-        } else if storage.has_servers() {
-            Self::Database
-        } else if storage.has_volume() || storage.has_snapshots() {
-            Self::WithData
-        } else {
-            Self::Stateless
+        match workload.spec.storage {
+            Storage::Servers(ServerSpec::Volume(_)) => Self::Volume,
+            Storage::Servers(ServerSpec::Postgresql(_)) => Self::Database,
+            Storage::Snapshots(_) | Storage::Volume { .. } => Self::WithData,
+            Storage::None | Storage::Conflicting(_) => Self::Stateless,
         }
     }
 }

@@ -6,7 +6,7 @@ use super::{
     apply::{Entry, Outcome, reject},
     databases::roles::stale,
     instances::apply::{ReportedInstance, describe_failure},
-    service_of_volume,
+    listed_name,
     validate::{Checked, ensure},
 };
 use crate::{
@@ -51,7 +51,7 @@ impl MaintenanceMode {
     /// When the maintenance that covers this workload expires. That of a service covers its volume.
     #[must_use]
     pub fn until(&self, workload: &str) -> Option<WallTime> {
-        let own = self.workloads.get(service_of_volume(workload).unwrap_or(workload));
+        let own = self.workloads.get(listed_name(workload));
         own.into_iter().chain(&self.cluster).map(|period| period.until).max()
     }
 
@@ -63,7 +63,7 @@ impl MaintenanceMode {
     /// The command that ends the maintenance of this workload. Its own period and the cluster's are ended separately.
     #[must_use]
     pub fn end_command(&self, workload: &str) -> String {
-        let name = service_of_volume(workload).unwrap_or(workload);
+        let name = listed_name(workload);
         let of_cluster = self.cluster.as_ref().map(|_| "holdfast maintenance off".to_owned());
         let own = self.workloads.contains_key(name).then(|| format!("holdfast maintenance off {name}"));
         of_cluster.into_iter().chain(own).collect::<Vec<_>>().join(" && ")

@@ -109,11 +109,12 @@ pub use secrets::state::*;
 pub use shared::Shared;
 pub use state::*;
 pub(crate) use validate::ensure;
+pub use volumes::encoding::{listed_name, service_of_volume, volume_name};
 pub use volumes::{inventory::*, roles::*, state::*};
 #[cfg(test)]
 pub(crate) use workloads::index::reads_of_workloads;
 pub use workloads::index::{Mark, Sizes, Workloads};
-pub use workloads::storage::{Storage, StorageParts};
+pub use workloads::storage::{RoleSpec, ServerSpec, Storage, StorageParts};
 pub(crate) use workloads::validate_runtime::is_text;
 pub use workloads::{
     bind_mount::*, container_options::*, recovery_spec::*, spec::*, start_waits::*, state::*,

@@ -121,7 +121,7 @@ impl WorkloadSpec {
     /// The level of its newest setting. An older agent would drop that setting.
     #[must_use]
     pub fn needed_level(&self) -> u16 {
-        let archive = self.storage.postgresql().and_then(|database| database.archive.as_ref());
+        let archive = self.storage.archive();
         if self.no_data || archive.is_some_and(|archive| archive.no_password) {
             return 6;
         }

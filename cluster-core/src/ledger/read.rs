@@ -246,7 +246,7 @@ impl Workload {
     /// code could then damage. So the update is rolled back automatically only if the data is known to be unchanged.
     #[must_use]
     pub fn may_migrate_data(&self) -> bool {
-        let has_directory = self.spec.storage.postgresql().is_none() && self.spec.data_directory().is_some();
+        let has_directory = self.spec.data_directory().is_some();
         let can_roll_back = self.update.is_some() && self.good_version != 0 && self.spec.update.rollback;
         (has_directory || self.observed_database().is_some())
             && can_roll_back

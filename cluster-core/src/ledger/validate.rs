@@ -3,7 +3,7 @@
 //! Whether a change is allowed in the present state is decided in the folder of its subject.
 
 use super::{
-    Feature, Kind, MoveAfter, WorkloadSpec,
+    Feature, Kind, MoveAfter, Storage, WorkloadSpec,
     addresses::apply,
     apply::reject,
     rejection::{Rejection, RejectionReason},
@@ -154,11 +154,11 @@ fn check_checks(spec: &WorkloadSpec) -> Checked {
 
 fn check_exec(spec: &WorkloadSpec) -> Checked {
     let (name, exec) = (&spec.name, &spec.exec);
+    let is_database = matches!(spec.storage, Storage::Servers(_) | Storage::Conflicting(_));
     let has_program = exec.command.first().is_some_and(|program| !program.is_empty());
-    ensure(
-        has_program || !spec.driver.capabilities().runs_host_command || spec.storage.has_servers(),
-        || format!("workload {name}: its command is empty; name a program"),
-    )?;
+    ensure(has_program || !spec.driver.capabilities().runs_host_command || is_database, || {
+        format!("workload {name}: its command is empty; name a program")
+    })?;
     let strings = exec.command.iter().chain(&exec.user).chain(&exec.working_dir);
     let strings = strings.chain(exec.env.keys()).chain(exec.env.values()).chain(exec.secrets.keys());
     ensure(strings.into_iter().all(|text| !text.contains('\0')), || {

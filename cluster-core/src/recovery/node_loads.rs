@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     ids::NodeId,
-    ledger::{HostPort, Kind, Ledger, Mark, Node, Placement, Workload, WorkloadSpec},
+    ledger::{HostPort, Kind, Ledger, Mark, Node, Placement, Storage, Workload, WorkloadSpec},
 };
 use core::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -161,7 +161,7 @@ impl NodeLoads {
 
     /// A workload on this node that keeps `spec` away. The rules of others never keep a workload from its data: they leave.
     pub(super) fn rival_on<'a>(&'a self, spec: &'a WorkloadSpec, node: NodeId) -> Option<&'a str> {
-        let has_data = spec.data_directory().is_some() || spec.storage.has_servers();
+        let has_data = spec.storage != Storage::None;
         let avoiding = self.avoided_by.get(&spec.name).filter(|_| !has_data).into_iter().flatten();
         spec.placement
             .apart

@@ -8,7 +8,7 @@ use crate::{
     database::volume::Volume,
     driver::systemd::is_timer,
     ids::NodeId,
-    ledger::{Kind, Ledger, Mark, RehearsalOrder, Role, Workload},
+    ledger::{Kind, Ledger, Mark, RehearsalOrder, Role, Storage, Workload},
     recovery::{places::fulfils, relations::host_of},
     text::{Text, catalogue::rehearsals},
 };
@@ -33,8 +33,7 @@ pub fn members<'l>(ledger: &'l Ledger, workload: &'l Workload) -> Vec<&'l Worklo
         let spec = &other.spec;
         let can_start = spec.kind == Kind::Singleton
             && other.desired() > 0
-            && (spec.storage.has_volume() || spec.data_directory().is_none())
-            && !spec.storage.has_servers()
+            && matches!(spec.storage, Storage::None | Storage::Volume { .. })
             && !spec.driver.unit().is_some_and(is_timer);
         let is_new = members.iter().all(|known| known.spec.name != spec.name);
         if can_start && is_new && ledger.keeps_together(workload, &spec.name) {

@@ -26,7 +26,7 @@ pub fn workload(servers: u32, strict: bool) -> WorkloadSpec {
     let database =
         DatabaseSpec { version: 15, strict, path: "/srv/db".to_owned(), ..DatabaseSpec::default() };
     let mut spec = genesis::workload(NAME, Kind::Replicas, servers);
-    spec.storage = Storage::Postgresql(Box::new(database));
+    spec.storage = Storage::of_postgresql(database);
     spec.exec.command.clear();
     spec.ports.insert(DATABASE_PORT.to_owned(), 5432);
     spec

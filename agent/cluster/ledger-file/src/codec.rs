@@ -77,8 +77,8 @@ mod tests {
     use cluster_core::{
         ids::{FailureId, LeaseEpoch, LogId, NodeId, RequestId},
         ledger::{
-            Answered, Body, Death, FEATURE_LEVEL, FailureTotals, LinkKey, Rejection, RejectionReason,
-            Settings, Subject,
+            Answered, Body, ClientTls, DatabaseOrigin, DatabaseSpec, Death, FEATURE_LEVEL, FailureTotals,
+            LinkKey, Lose, Rejection, RejectionReason, Secret, ServerSpec, Settings, Subject, VolumeSpec,
         },
         time::WallTime,
     };
@@ -119,6 +119,46 @@ mod tests {
         ledger.link_key = Some(LinkKey([200; 32]));
         assert_eq!(decode_ledger(&encode_ledger(&ledger)), Ok(ledger));
         let _ = FailureId(1);
+    }
+
+    #[test]
+    fn a_volumes_servers_are_stored_as_a_database_of_version_0() {
+        let volume = VolumeSpec { strict: true, ..VolumeSpec::new("/srv/db", 2) };
+        let servers = ServerSpec::of_volume(volume, Some("n1".to_owned()));
+        let released = r#"{
+            "version": 0, "lose": "Nothing", "strict": true, "path": "/srv/db", "from": "n1",
+            "users": {}, "databases": {}, "allow": [], "settings": {},
+            "volume": {
+                "path": "/srv/db", "copies": 2, "size_bytes": null, "sync": { "EveryMs": 1000 }, "strict": true,
+                "from": null, "port": 0
+            }
+        }"#;
+        assert_eq!(serde_json::to_string(&servers).unwrap(), released.replace(char::is_whitespace, ""));
+        let stored: serde_json::Value = decode("servers", &encode(&servers)).unwrap();
+        assert_eq!(stored, serde_json::from_str::<serde_json::Value>(released).unwrap());
+        assert_eq!(decode("servers", &encode(&servers)), Ok(servers));
+    }
+
+    /// Its server reads the same bytes as a `DatabaseSpec`.
+    #[test]
+    fn a_database_is_stored_without_a_mark_of_its_kind() {
+        let database = DatabaseSpec {
+            version: 18,
+            lose: Lose::Seconds,
+            users: [("shop".to_owned(), Secret::Cluster("shop".to_owned()))].into(),
+            tls: ClientTls::Required,
+            origin: Some(DatabaseOrigin {
+                workload: "old".to_owned(),
+                to: "/backups".to_owned(),
+                password: None,
+                at: Some(WallTime(u64::MAX)),
+                path: None,
+            }),
+            ..DatabaseSpec::default()
+        };
+        let servers = ServerSpec::Postgresql(Box::new(database.clone()));
+        assert_eq!(encode(&servers), encode(&database));
+        assert_eq!(decode("servers", &encode(&database)), Ok(servers));
     }
 
     /// Builds below level 4 can decode these texts only as strings.

@@ -107,7 +107,6 @@ pub(super) fn complete(spec: &mut WorkloadSpec, workload: &Section<'_>, mistakes
         }),
         allow: mistakes.or_default(allow(&table)),
         settings: BTreeMap::new(),
-        volume: None,
         image: mistakes.or_default(image(&table)),
         backup: mistakes
             .table(&table, "backup", &["every", "keep", "to", "password"])
@@ -139,7 +138,7 @@ pub(super) fn complete(spec: &mut WorkloadSpec, workload: &Section<'_>, mistakes
     if let Some(settings) = mistakes.or_default(table.section("settings")) {
         read_settings(&settings, "", &mut database, mistakes);
     }
-    spec.storage = Storage::Postgresql(Box::new(database));
+    spec.storage = Storage::of_postgresql(database);
 }
 
 fn archive(section: &Section<'_>, mistakes: &mut Mistakes) -> ArchiveSpec {

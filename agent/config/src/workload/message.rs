@@ -7,8 +7,9 @@ use cluster_core::ledger::{
     AddressSpec, ArchiveSpec, BackupSpec, CheckSpec, ClientTls, CloudProvider, CloudSpec, ComposeSource,
     ComposeSpec, ContainerOptions, CronSchedule, DataSpec, DatabaseOrigin, DatabaseSpec, DockerSpec, Driver,
     ExecSpec, FileSource, FileSpec, Hook, Hooks, KeepLonger, Kind, Lose, MetricsSpec, MoveAfter, PinnedImage,
-    PlacementSpec, PortProtocol, Probe, Pull, RecoverySpec, ReloadSpec, Resources, Restore, Secret, Spread,
-    StopSignal, Storage, StorageParts, SyncMode, Ulimit, UpdateSpec, VolumeSpec, WorkloadSpec,
+    PlacementSpec, PortProtocol, Probe, Pull, RecoverySpec, ReloadSpec, Resources, Restore, Secret,
+    ServerSpec, Spread, StopSignal, Storage, StorageParts, SyncMode, Ulimit, UpdateSpec, VolumeSpec,
+    WorkloadSpec,
 };
 use holdfast_proto::v1::{self, CheckFailureAction, StepAction, file_spec, secret_source::Source};
 use std::collections::BTreeMap;
@@ -85,8 +86,7 @@ convert_struct! { ArchiveSpec <=> ArchiveSpec { to, every_ms, keep_ms, password,
 convert_struct! { DatabaseOrigin <=> DatabaseOrigin { workload, to, password, at, path } }
 convert_enum! { Lose <=> DatabaseLoss { Nothing, Seconds } else Ok(Self::Nothing) }
 convert_struct! {
-    DatabaseSpec(database) <=> PostgresqlSpec(message) { version, lose, strict, path, from, users, databases, allow, settings, image, backup, archive, origin, tls, logins }
-    read { volume = None }
+    DatabaseSpec <=> PostgresqlSpec { version, lose, strict, path, from, users, databases, allow, settings, image, backup, archive, origin, tls, logins }
 }
 convert_oneof! { Secret <=> SecretSource.source: Source { File, Env } renamed { Cluster <=> Secret } }
 convert_struct! { ExecSpec <=> ExecSpec { command, user, working_dir, env, secrets, group } }
@@ -337,7 +337,13 @@ fn read_storage(message: &v1::WorkloadSpec) -> Result<Storage, InvalidValue> {
     let parts = StorageParts {
         data: with_snapshots.map(read_snapshots).transpose()?,
         volume: message.data.as_ref().map(read_volume).transpose()?.flatten().map(Box::new),
-        database: message.postgresql.as_ref().map(DatabaseSpec::from_wire).transpose()?.map(Box::new),
+        database: message
+            .postgresql
+            .as_ref()
+            .map(DatabaseSpec::from_wire)
+            .transpose()?
+            .map(Box::new)
+            .map(ServerSpec::Postgresql),
     };
     Ok(parts.into())
 }

@@ -1,7 +1,8 @@
 //! The connection to the agent. A new one replaces the last, and gets the newest report at once.
 
 use crate::{protocol::Message, say};
-use cluster_core::ledger::ServerReport;
+use cluster_core::ledger::{DatabaseSpec, ServerReport};
+use serde::de::DeserializeOwned;
 use std::{
     io::{BufRead as _, BufReader, Write as _},
     net::Shutdown,
@@ -29,16 +30,17 @@ impl Outgoing {
     }
 }
 
-pub struct Link {
+/// `Spec` is the kind of specification that the server expects in its orders.
+pub struct Link<Spec = DatabaseSpec> {
     outgoing: Arc<Mutex<Outgoing>>,
-    messages: mpsc::Receiver<Message>,
+    messages: mpsc::Receiver<Message<Spec>>,
 }
 
 fn lock(outgoing: &Mutex<Outgoing>) -> MutexGuard<'_, Outgoing> {
     outgoing.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Link {
+impl<Spec: DeserializeOwned + Send + 'static> Link<Spec> {
     pub fn start(listener: UnixListener) -> Self {
         let (outgoing, (received, messages)) = (Arc::<Mutex<Outgoing>>::default(), mpsc::channel());
         let shared = outgoing.clone();
@@ -68,13 +70,13 @@ impl Link {
     }
 
     /// The newest message that has come, or that comes within this time.
-    pub fn receive(&self, within: Duration) -> Option<Message> {
+    pub fn receive(&self, within: Duration) -> Option<Message<Spec>> {
         let first = self.messages.recv_timeout(within).ok()?;
         Some(self.messages.try_iter().last().unwrap_or(first))
     }
 }
 
-fn read(agent: UnixStream, received: &mpsc::Sender<Message>) {
+fn read<M: DeserializeOwned>(agent: UnixStream, received: &mpsc::Sender<M>) {
     for line in BufReader::new(agent).lines().map_while(Result::ok) {
         match serde_json::from_str(&line) {
             Ok(message) => drop(received.send(message)),

@@ -4,7 +4,7 @@
 
 use crate::postgresql::ARCHIVE_VARIABLES;
 use cluster_core::{
-    database::duty::Orders,
+    database::duty,
     ledger::{DatabaseSpec, Secret},
 };
 use holdfast_common::private::secret_directory;
@@ -28,6 +28,8 @@ pub const NOT_RESTORED: [&str; 3] = ["standby.signal", "holdfast-generation", "h
 pub const ADOPTION_COMMAND: &str = "database-adoption";
 /// Has the `Settings`, as JSON.
 pub const VARIABLE: &str = "HOLDFAST_DATABASE";
+
+pub type Orders = duty::Orders<DatabaseSpec>;
 
 /// What stays the same while the process runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,8 +83,8 @@ impl Settings {
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Message {
-    pub orders: Orders,
+pub struct Message<Spec = DatabaseSpec> {
+    pub orders: duty::Orders<Spec>,
     /// The password of each user, or why the agent can't read it.
     pub passwords: BTreeMap<String, Result<String, String>>,
     /// The order of a restore whose download has ended, and how.

@@ -31,7 +31,7 @@ pub type Certificates = BTreeMap<String, Certificate>;
 /// What the certificate of this node's server must name. `None` if the node has no server of this database.
 pub(crate) fn names(ledger: &Ledger, cluster: &str, database: &str, node: NodeId) -> Option<Vec<String>> {
     let found = Database::named(ledger, database)
-        .filter(|found| found.volume().is_none() && found.workload.has_copy_on(node))?;
+        .filter(|found| found.postgresql().is_some() && found.workload.has_copy_on(node))?;
     let names =
         [name_of(database, cluster), name_of(&format!("{database}-ro"), cluster), replication_name(database)];
     Some(

@@ -112,7 +112,7 @@ fn problems_of_volume(spec: &WorkloadSpec, node: &str) -> Vec<Problem> {
 }
 
 fn problems_of_database(spec: &WorkloadSpec, node: &str) -> Vec<Problem> {
-    let (Some(database), Some(port)) = (spec.storage.servers(), spec.ports.get(DATABASE_PORT)) else {
+    let (Some(database), Some(port)) = (spec.storage.postgresql(), spec.ports.get(DATABASE_PORT)) else {
         return Vec::new();
     };
     let settings =
@@ -128,7 +128,7 @@ fn problems_of_database(spec: &WorkloadSpec, node: &str) -> Vec<Problem> {
 
 fn problems_of(spec: &WorkloadSpec) -> Vec<Problem> {
     let mut search = Search::of_start(spec);
-    let users = spec.storage.servers().into_iter().flat_map(|database| &database.users);
+    let users = spec.storage.postgresql().into_iter().flat_map(|database| &database.users);
     users.for_each(|(name, secret)| {
         search.check_text_secret(&format!("postgresql.users.{name}.password"), secret)
     });

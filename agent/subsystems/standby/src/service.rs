@@ -65,7 +65,7 @@ impl Service {
     pub fn of_workload(spec: &WorkloadSpec) -> Self {
         let mut service = Self::default();
         let (definition, exec) = (&mut service.definition, &spec.exec);
-        if let Some(database) = spec.storage.servers() {
+        if let Some(database) = spec.storage.postgresql() {
             if database.image.is_none() {
                 definition.programs.push("postgres".to_owned());
                 service

@@ -152,9 +152,9 @@ async fn examine(
     }
 }
 
-/// The versions of PostgreSQL that workloads name, and 0 for volumes. People install programs shortly before that.
-fn database_versions(ledger: &Ledger) -> BTreeSet<u32> {
-    Database::all(ledger).map(|database| database.spec.version).collect()
+/// The versions of PostgreSQL that workloads name, and `None` for volumes. People install programs shortly before that.
+fn database_versions(ledger: &Ledger) -> BTreeSet<Option<u32>> {
+    Database::all(ledger).map(|database| Some(database.postgresql()?.version)).collect()
 }
 
 async fn missing_databases() -> Vec<(String, String)> {

@@ -1,6 +1,6 @@
 //! Creates the directory of a database in its repository. The server can't, because it doesn't run as root.
 
-use cluster_core::database::duty::Orders;
+use cluster_core::{database::duty::Orders, ledger::ServerSpec};
 use holdfast_common::{mounts, user::User};
 use holdfast_database::{postgresql::archive_directory, protocol::DOWNLOAD_OWNER};
 use std::{
@@ -11,8 +11,9 @@ use std::{
 
 /// The directory to create. One that has had backups isn't created again, because its disk may only be unmounted.
 pub fn missing_directory(workload: &str, orders: &Orders) -> Option<PathBuf> {
+    let ServerSpec::Postgresql(spec) = &orders.spec else { return None };
     let starts_over = orders.archive.backup.is_some_and(|order| order.starts_over);
-    archive_directory(&orders.spec.archive.as_ref()?.to, workload)
+    archive_directory(&spec.archive.as_ref()?.to, workload)
         .filter(|_| !orders.archive.had_backups || starts_over)
 }
 

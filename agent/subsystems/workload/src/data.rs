@@ -71,10 +71,14 @@ pub fn settings(
 /// The settings for the snapshots of a database, which all of its servers share. `None` if it has none.
 #[must_use]
 pub fn of_database(database: &Database<'_>, here: Here<'_>) -> Option<Settings> {
-    let (backup, status) = (database.spec.backup.as_ref()?, &database.roles.backup);
+    let (backup, status) = (database.backup()?, &database.roles.backup);
     let port = *database.workload.spec.ports.get(DATABASE_PORT)?;
-    let server =
-        protocol::Settings::of(database.name(), &database.spec_in_force(), port, &here.data_dir.join(GUARDS));
+    let server = protocol::Settings::of(
+        database.name(),
+        &database.spec_in_force()?,
+        port,
+        &here.data_dir.join(GUARDS),
+    );
     let former = Some(status.store.clone()).filter(|store| !store.is_empty() && *store != backup.to);
     Some(Settings {
         generation: database.generation(),

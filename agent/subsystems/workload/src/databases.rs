@@ -4,7 +4,7 @@ use crate::{archive_access, backups};
 use cluster_core::{
     database::duty::Orders,
     ids::InstanceId,
-    ledger::{DatabaseSpec, ServerReport, ServerState},
+    ledger::{DatabaseSpec, ServerReport, ServerSpec, ServerState},
     text::catalogue::checks,
 };
 use holdfast_backup::Settings;
@@ -206,7 +206,7 @@ async fn send(
     name: &str,
     orders: &mut watch::Receiver<Latest>,
 ) -> io::Result<()> {
-    let (mut sent, mut secrets) = (None::<Message>, Secrets::default());
+    let (mut sent, mut secrets) = (None::<Message<ServerSpec>>, Secrets::default());
     let (mut reading, mut creating) = (None, None::<JoinHandle<()>>);
     loop {
         let Latest { orders: newest, certificate, download } = orders.borrow_and_update().clone();
@@ -216,20 +216,19 @@ async fn send(
             {
                 creating = Some(tokio::task::spawn_blocking(move || archive_access::create(&dir)));
             }
-            // The server reads a secret of the cluster from its file.
-            let of_backup = orders.spec.backup.iter_mut().filter_map(|backup| backup.password.as_mut());
-            orders
-                .spec
-                .users
-                .values_mut()
-                .chain(of_backup)
-                .for_each(|secret| *secret = secret_directory::resolved(secret));
-            let spec = orders.spec.clone();
-            let task =
-                reading.get_or_insert_with(|| tokio::task::spawn_blocking(move || Secrets::read(&spec)));
-            if let Ok(read) = tokio::time::timeout(PASSWORDS_WITHIN, task).await {
-                reading = None;
-                secrets = read.unwrap_or(secrets);
+            if let ServerSpec::Postgresql(spec) = &mut orders.spec {
+                // The server reads a secret of the cluster from its file.
+                let of_backup = spec.backup.iter_mut().filter_map(|backup| backup.password.as_mut());
+                for secret in spec.users.values_mut().chain(of_backup) {
+                    *secret = secret_directory::resolved(secret);
+                }
+                let spec = spec.clone();
+                let task =
+                    reading.get_or_insert_with(|| tokio::task::spawn_blocking(move || Secrets::read(&spec)));
+                if let Ok(read) = tokio::time::timeout(PASSWORDS_WITHIN, task).await {
+                    reading = None;
+                    secrets = read.unwrap_or(secrets);
+                }
             }
             let Secrets { passwords, archive, origin } = secrets.clone();
             let message = Message { orders, passwords, download, certificate, archive, origin };

@@ -51,7 +51,7 @@ fn rule(database: &Database<'_>, kind: Kind) -> Option<Rule> {
 
 impl Evaluation<'_> {
     fn snapshots_of(&mut self, database: &Database<'_>) {
-        let (Some(backup), Some((primary, _))) = (&database.spec.backup, database.leading()) else { return };
+        let (Some(backup), Some((primary, _))) = (database.backup(), database.leading()) else { return };
         let (status, most) =
             (&database.roles.backup, BACKUPS_MISSED * Duration::from_millis(backup.every_ms));
         let changed_at =

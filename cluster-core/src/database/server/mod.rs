@@ -101,7 +101,7 @@ impl Role {
     }
 
     /// Takes what new orders have beside the duty. `snapshot` is the agent's download.
-    pub fn note_orders(&mut self, orders: &Orders, passwords: Option<u16>, snapshot: Option<Download>) {
+    pub fn note_orders<S>(&mut self, orders: &Orders<S>, passwords: Option<u16>, snapshot: Option<Download>) {
         self.version = orders.version;
         let of_snapshot = snapshot.as_ref().map(|(order, _)| *order);
         self.ordered_restore = orders.archive.restore.map(|restore| restore.order).or(of_snapshot);

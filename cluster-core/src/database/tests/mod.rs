@@ -29,7 +29,7 @@ const SYSTEM: u64 = 77;
 fn spec(change: impl FnOnce(&mut DatabaseSpec)) -> WorkloadSpec {
     let mut database = DatabaseSpec { version: 15, path: "/srv/db".to_owned(), ..DatabaseSpec::default() };
     change(&mut database);
-    let mut spec = WorkloadSpec { storage: Storage::Postgresql(Box::new(database)), ..replicas("db", 3) };
+    let mut spec = WorkloadSpec { storage: Storage::of_postgresql(database), ..replicas("db", 3) };
     spec.exec.command.clear();
     spec.ports.insert(DATABASE_PORT.to_owned(), 5432);
     spec

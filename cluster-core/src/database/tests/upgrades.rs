@@ -82,7 +82,7 @@ impl Story {
     fn assert_back_on_15(&self) {
         let database = self.database();
         assert_eq!(
-            (self.stage(), database.spec.version, database.roles.system),
+            (self.stage(), database.postgresql().unwrap().version, database.roles.system),
             (UpgradeStage::Abandoned, 15, Some(SYSTEM))
         );
     }
@@ -91,7 +91,8 @@ impl Story {
 #[test]
 fn the_old_version_serves_until_every_host_is_checked() {
     let mut story = Story::checking();
-    assert_eq!(story.database().orders(id("n2"), story.instance("n2")).spec.version, 15);
+    let ordered = story.database().orders(id("n2"), story.instance("n2")).spec;
+    assert!(matches!(ordered, crate::ledger::ServerSpec::Postgresql(spec) if spec.version == 15));
     assert!(!story.database().workload.is_outdated(story.0.placement("db", 0)));
     story.finds("n1", UpgradeResult::Checked);
     assert_eq!(story.steps(), []);
@@ -121,12 +122,12 @@ fn only_the_converted_data_begins_the_new_version() {
     story.holds_converted(old);
     story.decide();
     assert!(matches!(story.duty("n1"), Duty::Lead(lead) if !lead.may_create));
-    assert_eq!(story.database().place().version, 18);
+    assert_eq!(story.database().version(), Some(18));
 }
 
 #[test]
 fn commits_of_the_new_version_wait_for_its_first_standby_but_not_for_ever() {
-    let waits = |story: &Story| story.database().orders(id("n1"), story.instance("n1")).spec.strict;
+    let waits = |story: &Story| story.database().orders(id("n1"), story.instance("n1")).spec.roles().strict;
     let (mut copied, mut slow) = (Story::promoted(), Story::promoted());
     assert!(waits(&copied));
     copied.leads(&["n2"], 0);

@@ -20,7 +20,7 @@ impl<'l> Volume<'l> {
 
     /// Whether the volume is mounted, but with other directories than its service wants.
     pub(super) fn changes_directories(&self) -> bool {
-        self.service().is_some_and(|service| service.spec.storage.has_volume())
+        self.is_wanted()
             && self.report_of_primary().is_some_and(|report| report.mount == MountState::Mounted)
             && BTreeSet::from_iter(self.mounted_directories()) != BTreeSet::from_iter(&self.spec.also)
     }

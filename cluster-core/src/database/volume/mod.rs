@@ -25,8 +25,8 @@ use super::{
 use crate::{
     ids::NodeId,
     ledger::{
-        Feature, Ledger, Lineage, ProgramId, Slot, VolumeReport, VolumeSpec, Workload, service_of_volume,
-        volume_name,
+        Feature, Ledger, Lineage, MountState, ProgramId, ServerSpec, Slot, VolumeReport, VolumeSpec,
+        Workload, volume_name,
     },
 };
 
@@ -42,11 +42,8 @@ impl<'l> Database<'l> {
     /// `None` for PostgreSQL.
     #[must_use]
     pub fn volume(&self) -> Option<Volume<'l>> {
-        Some(Volume {
-            copies: *self,
-            spec: self.spec.volume.as_ref()?,
-            service_name: service_of_volume(self.name())?,
-        })
+        let ServerSpec::Volume(servers) = self.kind else { return None };
+        Some(Volume { copies: *self, spec: &servers.volume, service_name: self.listed_name() })
     }
 }
 
@@ -65,6 +62,17 @@ impl<'l> Volume<'l> {
     #[must_use]
     pub fn service(&self) -> Option<&'l Workload> {
         self.copies.ledger.workloads.get(self.service_name).filter(|_| !self.copies.workload.deleted)
+    }
+
+    /// False while the directory is being given back, or the volume removed.
+    #[must_use]
+    pub fn is_wanted(&self) -> bool {
+        self.service().is_some_and(|service| service.spec.storage.has_volume())
+    }
+
+    /// What the primary has to report before the service may start.
+    fn wanted_mount(&self) -> MountState {
+        if self.is_wanted() { MountState::Mounted } else { MountState::GivenBack }
     }
 
     fn service_slot(&self) -> Option<&'l Slot> {

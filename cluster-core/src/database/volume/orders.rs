@@ -78,7 +78,7 @@ impl Volume<'_> {
         let integrity = &self.copies.roles.volume.integrity;
         VolumeOrders {
             task: match service {
-                Some(service) if service.storage.has_volume() => Task::Serve,
+                Some(_) if self.is_wanted() => Task::Serve,
                 Some(_) => Task::GiveBack,
                 None => Task::Retire,
             },

@@ -91,8 +91,8 @@ impl Volume<'_> {
     }
 
     /// False during an adoption or a give-back.
-    fn is_served(&self) -> bool {
-        self.is_adopted() && self.service().is_some_and(|service| service.spec.storage.has_volume())
+    pub(super) fn is_served(&self) -> bool {
+        self.is_adopted() && self.is_wanted()
     }
 
     pub(crate) fn may_add_copy(&self) -> bool {

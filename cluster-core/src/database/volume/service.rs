@@ -31,9 +31,7 @@ impl Volume<'_> {
         if let Some(placement) = self.service_slot().and_then(|slot| slot.placement.as_ref()) {
             return DataPlace::Only(placement.node);
         }
-        let wants_volume = self.service().is_some_and(|service| service.spec.storage.has_volume());
-        let needed = if wants_volume { MountState::Mounted } else { MountState::GivenBack };
-        let is_ready = self.report_of_primary().is_some_and(|report| report.mount == needed)
+        let is_ready = self.report_of_primary().is_some_and(|report| report.mount == self.wanted_mount())
             && self.copies.roles.switch.is_none()
             && !self.changes_directories()
             && !self.awaits_importing_host()

@@ -65,8 +65,7 @@ impl Volume<'_> {
     /// The files that were written to the plain directory or a kept original, and the processes that still use an original.
     fn uses_beside(&self) -> Vec<(NodeId, Text)> {
         let (ledger, name) = (self.copies.ledger, self.service_name);
-        let is_served = self.service().is_some_and(|service| service.spec.storage.has_volume());
-        if !is_served || self.lineage().is_none() {
+        if !self.is_wanted() || self.lineage().is_none() {
             return Vec::new();
         }
         let mut notes = Vec::new();
@@ -213,7 +212,7 @@ impl Volume<'_> {
             return Some(self.trouble_of_copy(node)?.1);
         }
         let node = match self.is_adopted() {
-            true => primary.filter(|_| !service.spec.storage.has_volume())?,
+            true => primary.filter(|_| !self.is_wanted())?,
             false => super::last_node_of(service).or(primary)?,
         };
         if primary.is_some_and(|primary| primary != node) {

@@ -7,7 +7,7 @@ use super::Volume;
 use crate::{
     database::Database,
     ids::NodeId,
-    ledger::{Feature, Ledger, MountState, Placement, Workload, WorkloadSpec},
+    ledger::{Feature, Ledger, Placement, Workload, WorkloadSpec},
     recovery::relations::lead,
 };
 use std::collections::BTreeSet;
@@ -44,8 +44,7 @@ pub(crate) fn awaited_by<'l>(ledger: &'l Ledger, workload: &'l Workload) -> Opti
         let is_lent = workload.spec.lenders().iter().any(|lender| lender == volume.service_name);
         // A follower that is being adopted on another host has never had these files.
         let belongs_here = followed.is_some() || volume.has_primary_on(host);
-        let is_served = volume.service().is_some_and(|service| service.spec.storage.has_volume());
-        let is_needed = is_lent || (belongs_here && is_served && volume.is_adopted());
+        let is_needed = is_lent || (belongs_here && volume.is_served());
         let is_restored = volume.service_slot().is_some_and(|slot| slot.restoring.is_some());
         volume.is_in_last_pass_on(host)
             || (is_lent && is_restored)
@@ -69,11 +68,9 @@ impl Volume<'_> {
     /// Whether the service is stopped so that directories can be copied into the volume, or out of it.
     fn is_in_last_pass_on(&self, node: NodeId) -> bool {
         let Some((service, report)) = self.service().zip(self.report_of(node)) else { return false };
-        let needed =
-            if service.spec.storage.has_volume() { MountState::Mounted } else { MountState::GivenBack };
         report.is_copied
             && self.has_primary_on(node)
-            && (report.mount != needed || self.changes_directories())
+            && (report.mount != self.wanted_mount() || self.changes_directories())
             && service.placed().all(|placement| placement.evicted.is_some())
     }
 

@@ -49,11 +49,11 @@ impl Rig {
 /// The primary on this host has just stopped, and still has the address.
 fn stepped_down() -> (Rig, Generation) {
     let mut spec = replicas("db", 2);
-    spec.storage = Storage::Postgresql(Box::new(DatabaseSpec {
+    spec.storage = Storage::of_postgresql(DatabaseSpec {
         version: 15,
         path: "/srv/db".to_owned(),
         ..DatabaseSpec::default()
-    }));
+    });
     spec.exec.command.clear();
     spec.ports.insert(DATABASE_PORT.to_owned(), 5432);
     spec.addresses.push(AddressSpec::new(IP));

@@ -6,7 +6,8 @@ use super::state::{DataRole, LeftData, NewestData, Snapshot};
 use crate::{
     ids::{ClusterId, NodeId},
     ledger::{
-        Body, EventType, Feature, Ledger, Placement, Rejection, RejectionReason, Reply, Slot, Workload,
+        Body, EventType, Feature, Ledger, Placement, Rejection, RejectionReason, Reply, Slot, Storage,
+        Workload,
         apply::{Entry, Outcome, reject},
         instances::apply::ReportedInstance,
         workloads::index::Mark,
@@ -79,8 +80,8 @@ impl Slot {
 impl Workload {
     /// The data directory of the placed instance, unless the roles of a volume say where the newest data is.
     pub(in crate::ledger) fn data_path(&self, placement: &Placement) -> Option<String> {
-        let spec = self.spec_of(placement);
-        spec.storage.snapshots().filter(|_| !spec.storage.has_volume()).map(|data| data.path.clone())
+        let Storage::Snapshots(data) = &self.spec_of(placement).storage else { return None };
+        Some(data.path.clone())
     }
 }
 

@@ -171,7 +171,7 @@ impl Ledger {
 
     /// Remembers the secrets that open the repositories of this specification.
     pub(in crate::ledger) fn note_backup_passwords(&mut self, spec: &WorkloadSpec) {
-        let archive = spec.storage.postgresql().and_then(|database| database.archive.as_ref());
+        let archive = spec.storage.archive();
         let of_archive = archive.and_then(|archive| archive.password.as_ref()?.name());
         spec.backup_secret().into_iter().chain(of_archive).for_each(|name| self.note_backup_password(name));
     }

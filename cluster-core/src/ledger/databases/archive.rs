@@ -267,7 +267,7 @@ pub(super) fn ordered(
 ) -> Result<Text, Rejection> {
     let name = database.name();
     let refuse = |why: Text| reject(RejectionReason::NotWanted, why);
-    if database.spec.archive.is_none() {
+    if database.archive().is_none() {
         return Err(refuse(databases::NO_ARCHIVE.with(&[&name])));
     }
     if database.is_being_upgraded() {

@@ -34,8 +34,8 @@ impl Ledger {
         let Some(database) = Database::named(self, name).filter(|_| self.has(Feature::ProvenRestores)) else {
             return;
         };
-        let has_archive = database.spec.archive.is_some();
-        let has_snapshots = database.spec.backup.is_some();
+        let has_archive = database.archive().is_some();
+        let has_snapshots = database.backup().is_some();
         let lacks_repository = |restore: &DatabaseRestore| match restore.point {
             Some(_) => !has_archive,
             None => !has_snapshots,

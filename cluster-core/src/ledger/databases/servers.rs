@@ -23,10 +23,10 @@ use std::collections::BTreeSet;
 impl Ledger {
     /// Gives a new database its roles, and its slots to the nodes that have data for it.
     pub(in crate::ledger) fn fit_database(&mut self, entry: &Entry<'_>, name: &str) {
-        let Some(spec) = self.workloads.get(name).and_then(|workload| workload.spec.storage.servers()) else {
+        let Some(spec) = self.workloads.get(name).and_then(|workload| workload.spec.storage.roles()) else {
             return;
         };
-        let from = spec.from.as_ref().and_then(|from| self.node_by_name(from)).map(|(id, _)| id);
+        let from = spec.from.and_then(|from| self.node_by_name(from)).map(|(id, _)| id);
         self.begin_search(entry, name);
         self.give_up_restore_without_repository(name);
         let at = self.retired_copies.iter().position(|(of, _)| of == name);
@@ -54,7 +54,9 @@ impl Ledger {
         let primary = match (database.roles.system, database.roles.former_primary) {
             (Some(_), _) => database.roles.primary.as_ref().map(|primary| primary.node),
             // It hasn't served since it was last deleted, so its data is where it was then. A volume has its lineage.
-            (None, Some(former)) if self.has(Feature::RepeatedDeletions) && database.volume().is_none() => {
+            (None, Some(former))
+                if self.has(Feature::RepeatedDeletions) && database.postgresql().is_some() =>
+            {
                 if !nodes.contains(&former) {
                     nodes.push(former);
                 }

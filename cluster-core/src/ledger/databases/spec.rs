@@ -1,7 +1,7 @@
 //! What the file of a database asks for. From feature level 3 on.
 
 use super::archive::{ArchiveSpec, DatabaseOrigin};
-use crate::ledger::{BackupSpec, Secret, VOLUME_ABILITY, VolumeSpec, is_default};
+use crate::ledger::{BackupSpec, Secret, is_default};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -32,9 +32,6 @@ pub struct DatabaseSpec {
     pub image: Option<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub backup: Option<BackupSpec>,
-    /// Set if the servers are those of a volume. Only `strict`, `path` and `from` apply then. From level 4 on.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub volume: Option<VolumeSpec>,
     /// The continuous backup. This field and the following ones are from level 4 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub archive: Option<ArchiveSpec>,
@@ -71,9 +68,6 @@ impl DatabaseSpec {
     /// The keys in `NodeProfile::lacks` of a node that can't run it.
     #[must_use]
     pub fn needs(&self) -> Vec<String> {
-        if self.volume.is_some() {
-            return vec![VOLUME_ABILITY.to_owned()];
-        }
         let programs = match self.image {
             Some(_) => ["postgresql:image".to_owned(), "docker".to_owned()],
             None => [format!("postgresql:{}", self.version), "postgresql".to_owned()],

@@ -170,7 +170,7 @@ impl Workload {
     /// An upgrade restarts the servers itself, so another version or path doesn't make them outdated.
     pub(in crate::ledger) fn needs_new_instance_since(&self, old: &WorkloadSpec) -> bool {
         let has_upgrade = self.roles.as_ref().is_some_and(|roles| roles.upgrade.is_some());
-        match self.spec.storage.servers().filter(|_| has_upgrade) {
+        match self.spec.storage.postgresql().filter(|_| has_upgrade) {
             Some(database) => in_place(old, &database.place()).needs_new_instance(&self.spec),
             None => old.needs_new_instance(&self.spec),
         }
@@ -184,8 +184,13 @@ fn in_place(spec: &WorkloadSpec, place: &VersionPlace) -> WorkloadSpec {
 }
 
 /// Checks a specification with another version or path than the database has.
-pub(super) fn check(database: &Database<'_>, spec: &WorkloadSpec, new: &DatabaseSpec) -> Checked {
-    let (name, old) = (database.name(), database.spec);
+pub(super) fn check(
+    database: &Database<'_>,
+    spec: &WorkloadSpec,
+    old: &DatabaseSpec,
+    new: &DatabaseSpec,
+) -> Checked {
+    let name = database.name();
     let require = |holds: bool, what: &str| ensure(holds, || format!("workload {name}: {what}"));
     let upgrade = database.roles.upgrade.as_deref();
     if upgrade.is_some_and(|upgrade| upgrade.stage == UpgradeStage::Checking && upgrade.from == new.place()) {
@@ -247,8 +252,9 @@ impl Ledger {
         before: Option<VersionPlace>,
     ) {
         let Some((database, from)) = Database::named(self, name).zip(before) else { return };
-        let (to, primary) = (database.spec.place(), database.roles.primary.clone());
-        let (has_archive, has_snapshots) = (database.spec.archive.is_some(), database.spec.backup.is_some());
+        let Some(spec) = database.postgresql() else { return };
+        let (to, primary) = (spec.place(), database.roles.primary.clone());
+        let (has_archive, has_snapshots) = (spec.archive.is_some(), spec.backup.is_some());
         let Some((workload, primary)) = self.workloads.get_mut(name).zip(primary).filter(|_| from != to)
         else {
             return;

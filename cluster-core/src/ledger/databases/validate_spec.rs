@@ -8,7 +8,7 @@ use super::{
 use crate::{
     database::Database,
     ledger::{
-        Feature, Kind, Ledger, WorkloadSpec,
+        Feature, Kind, Ledger, ServerSpec, Storage, WorkloadSpec,
         validate::{Checked, ensure},
         workloads::validate_runtime::is_secret,
     },
@@ -187,16 +187,20 @@ impl DatabaseSpec {
 }
 
 pub(in crate::ledger) fn check(spec: &WorkloadSpec) -> Checked {
-    let Some(database) = spec.storage.servers() else { return Ok(()) };
+    const HAS_NOTHING_ELSE: &str = "a database has replicas, and no command, driver or data of its own";
     let require = |holds: bool, what: &str| ensure(holds, || format!("workload {}: {what}", spec.name));
+    let database = match &spec.storage {
+        Storage::Servers(ServerSpec::Postgresql(database)) => database,
+        Storage::Servers(ServerSpec::Volume(_)) | Storage::Conflicting(_) => {
+            return require(false, HAS_NOTHING_ELSE);
+        }
+        Storage::None | Storage::Snapshots(_) | Storage::Volume { .. } => return Ok(()),
+    };
     let is_plain = spec.kind == Kind::Replicas
         && spec.driver.capabilities().runs_host_command
         && spec.exec.command.is_empty()
-        && !spec.storage.has_snapshots();
-    require(
-        is_plain && spec.recovery.keep_on_isolation,
-        "a database has replicas, and no command, driver or data of its own",
-    )?;
+        && spec.recovery.keep_on_isolation;
+    require(is_plain, HAS_NOTHING_ELSE)?;
     require(spec.replicas <= SERVERS_MAX, &format!("a database has at most {SERVERS_MAX} servers"))?;
     require(DATABASE_VERSIONS.contains(&database.version), "its version isn't one from 13 to 18")?;
     require(
@@ -284,20 +288,17 @@ impl Ledger {
         let is_same_kind =
             known.is_none_or(|known| known.spec.storage.has_servers() == spec.storage.has_servers());
         require(is_same_kind, "it is of another kind: delete it, wait until it is gone, apply again")?;
-        let Some(new) = spec.storage.servers() else { return Ok(()) };
+        let Some(new) = spec.storage.postgresql() else { return Ok(()) };
         let has_begun =
             known.and_then(|known| known.roles.as_ref()).is_some_and(|roles| roles.primary.is_some());
-        match known.and_then(|known| known.spec.storage.servers()).filter(|_| has_begun) {
+        match known.and_then(|known| known.spec.storage.postgresql()).filter(|_| has_begun) {
             Some(old) if new.from.is_some() && new.from != old.from => require(
                 false,
                 "it has its data already, so `from` can't take any over; delete it first, or apply another name",
             ),
-            Some(old)
-                if old.place() != new.place()
-                    && self.has(Feature::DatabaseUpgrades)
-                    && new.volume.is_none() =>
-            {
-                Database::named(self, name).map_or(Ok(()), |database| upgrade::check(&database, spec, new))
+            Some(old) if old.place() != new.place() && self.has(Feature::DatabaseUpgrades) => {
+                Database::named(self, name)
+                    .map_or(Ok(()), |database| upgrade::check(&database, spec, old, new))
             }
             Some(old) => require(
                 (old.version, &old.path) == (new.version, &new.path),

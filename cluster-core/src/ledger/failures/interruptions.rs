@@ -10,7 +10,7 @@ use crate::{
         Feature, Ledger, Reply, Slot, Workload,
         apply::{Entry, Outcome},
         databases::roles::stale,
-        is_default, service_of_volume,
+        is_default, listed_name,
     },
     limits::clip_evidence,
     serving::{self, Stage, State},
@@ -106,11 +106,8 @@ impl Ledger {
         if !self.has(Feature::ServingDeadlines) {
             return;
         }
-        let services: BTreeSet<String> = self
-            .workloads
-            .changed_names()
-            .map(|name| service_of_volume(name).unwrap_or(name).to_owned())
-            .collect();
+        let services: BTreeSet<String> =
+            self.workloads.changed_names().map(|name| listed_name(name).to_owned()).collect();
         for name in services {
             self.update_interruptions(entry, name);
         }

@@ -84,8 +84,8 @@ fn overlap(spec: &WorkloadSpec, path: &str) -> Option<Text> {
     let restored = spec
         .storage
         .snapshots()
-        .map(|data| &data.path)
-        .or(spec.storage.servers().map(|database| &database.path))?;
+        .map(|data| data.path.as_str())
+        .or(spec.storage.roles().map(|roles| roles.path))?;
     directories().chain([path]).any(|directory| directory == restored).then(|| files::INSIDE_DATA.text())
 }
 

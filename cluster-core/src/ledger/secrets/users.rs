@@ -24,18 +24,9 @@ impl Secret {
 impl WorkloadSpec {
     /// The cluster's secrets that it uses. A name may come twice.
     pub fn secret_names(&self) -> impl Iterator<Item = &str> {
-        let of_users = self
-            .storage
-            .servers()
-            .into_iter()
-            .flat_map(|database| database.users.values())
-            .filter_map(Secret::name);
-        let of_archives = self
-            .storage
-            .servers()
-            .into_iter()
-            .flat_map(|database| database.archive_passwords())
-            .filter_map(Secret::name);
+        let database = self.storage.postgresql().into_iter();
+        let of_users = database.clone().flat_map(|database| database.users.values()).filter_map(Secret::name);
+        let of_archives = database.flat_map(|database| database.archive_passwords()).filter_map(Secret::name);
         let of_clouds = self.clouds().flat_map(|cloud| cloud.secret_names());
         self.loaded_secrets().chain(of_users).chain(self.backup_secret()).chain(of_archives).chain(of_clouds)
     }

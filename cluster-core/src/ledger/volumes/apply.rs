@@ -1,15 +1,16 @@
 //! Creates, changes and removes the workload of a volume's servers together with its service.
 
 use super::{
+    encoding::{service_of_volume, volume_name},
     inventory::VolumeEnd,
-    state::{VOLUME_PORT, VolumeSpec, service_of_volume, volume_name},
+    state::{VOLUME_PORT, VolumeSpec},
 };
 use crate::{
     database::volume::{Volume, last_node_of},
     ids::NodeId,
     ledger::{
-        Confirming, Feature, Kind, Ledger, NewestData, RejectionReason, Restoring, Storage, Workload,
-        WorkloadSpec,
+        Confirming, Feature, Kind, Ledger, NewestData, RejectionReason, Restoring, ServerSpec, Storage,
+        Workload, WorkloadSpec,
         apply::{Entry, reject},
         validate::{Checked, ensure},
     },
@@ -42,7 +43,7 @@ impl Ledger {
     fn spec_of_servers(&self, service: &Workload, volume: &VolumeSpec) -> WorkloadSpec {
         let name = &service.spec.name;
         let from = match Volume::of_service(self, name) {
-            Some(known) if known.copies.roles.primary.is_some() => known.copies.spec.from.clone(),
+            Some(known) if known.copies.roles.primary.is_some() => known.copies.spec.from.map(str::to_owned),
             _ => last_node_of(service).map(|node| self.node_name(node)).or_else(|| volume.from.clone()),
         };
         let mut spec = WorkloadSpec::new(&volume_name(name), Kind::Replicas, &[]);
@@ -56,7 +57,7 @@ impl Ledger {
         spec.ports.insert(VOLUME_PORT.to_owned(), volume.port);
         spec.recovery.stop_timeout_ms = SERVER_STOP_TIMEOUT_MS;
         spec.update.rollback = false;
-        spec.storage = Storage::of_volume_servers(volume, from);
+        spec.storage = Storage::Servers(ServerSpec::of_volume(volume.clone(), from));
         spec
     }
 

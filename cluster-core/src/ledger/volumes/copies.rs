@@ -1,9 +1,6 @@
 //! Adds and retires copies of a volume, and records which ones are damaged. In force from feature level 5 on.
 
-use super::{
-    roles::Integrity,
-    state::{Verification, service_of_volume},
-};
+use super::{encoding::listed_name, roles::Integrity, state::Verification};
 use crate::{
     database::Database,
     ids::{CopyId, NodeId},
@@ -107,7 +104,7 @@ impl Ledger {
         let found: Vec<NodeId> =
             integrity.damaged.keys().copied().filter(|of| !before.contains_key(of)).collect();
         for node in found {
-            let (service, host) = (service_of_volume(servers).unwrap_or(servers), self.node_name(node));
+            let (service, host) = (listed_name(servers), self.node_name(node));
             let summary = volumes::DAMAGE_FOUND.with(&[&service, &host]);
             self.event(entry, EventType::RoleChanged, servers, summary, &[("node", host)]);
         }

@@ -3,6 +3,7 @@
 
 mod apply;
 mod copies;
+pub(super) mod encoding;
 mod history;
 pub(super) mod inventory;
 pub(super) mod roles;

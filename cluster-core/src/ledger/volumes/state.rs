@@ -3,7 +3,7 @@
 
 use crate::{
     ids::{Generation, NodeId},
-    ledger::{Feature, Ledger, Storage, Workload, WorkloadSpec, is_default},
+    ledger::{Feature, Ledger, ServerSpec, Storage, Workload, WorkloadSpec, is_default},
     limits::{SENTENCE_BYTES, clip},
     time::WallTime,
 };
@@ -15,8 +15,6 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const VOLUME_PORT: &str = "volume";
 /// The key in `NodeProfile::lacks` of a node that can't keep a copy.
 pub const VOLUME_ABILITY: &str = "volumes";
-/// Users can't choose a name with a dot.
-const NAME_SUFFIX: &str = ".data";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeSpec {
@@ -65,6 +63,14 @@ impl VolumeSpec {
     }
 }
 
+/// What the servers of a volume are told. Only the ledger creates it, from the service's specification.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VolumeServersSpec {
+    pub volume: VolumeSpec,
+    /// The node whose directory is adopted. Unlike `volume.from`, it may be the one on which the service last ran.
+    pub from: Option<String>,
+}
+
 /// When writes become durable that the service doesn't sync itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SyncMode {
@@ -74,18 +80,6 @@ pub enum SyncMode {
 
 impl SyncMode {
     pub const DEFAULT: Self = Self::EveryMs(1_000);
-}
-
-/// The name of the workload that runs the servers of this service's volume.
-#[must_use]
-pub fn volume_name(service: &str) -> String {
-    format!("{service}{NAME_SUFFIX}")
-}
-
-/// The inverse of [`volume_name`].
-#[must_use]
-pub fn service_of_volume(name: &str) -> Option<&str> {
-    name.strip_suffix(NAME_SUFFIX)
 }
 
 impl Ledger {
@@ -99,14 +93,17 @@ impl WorkloadSpec {
     /// Whether its replicas are the servers of a volume.
     #[must_use]
     pub fn is_volume(&self) -> bool {
-        matches!(self.storage, Storage::VolumeServers(_))
+        matches!(self.storage, Storage::Servers(ServerSpec::Volume(_)))
     }
 
     /// The directory that is replicated or backed up.
     #[must_use]
     pub fn data_directory(&self) -> Option<&str> {
-        let replicated = self.storage.volume().map(|volume| volume.path.as_str());
-        replicated.or_else(|| Some(&self.storage.snapshots()?.path))
+        match &self.storage {
+            Storage::Snapshots(data) => Some(&data.path),
+            Storage::Volume { volume, .. } => Some(&volume.path),
+            Storage::None | Storage::Servers(_) | Storage::Conflicting(_) => None,
+        }
     }
 
     /// `data.also`: the further directories in its volume.

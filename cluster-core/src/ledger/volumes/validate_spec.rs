@@ -1,10 +1,13 @@
 //! Checks the specification of a service with a volume.
 
-use super::state::{SyncMode, VolumeSpec, volume_name};
+use super::{
+    encoding::volume_name,
+    state::{SyncMode, VolumeSpec},
+};
 use crate::{
     database::volume::{Volume, last_node_of},
     ledger::{
-        Kind, Ledger, MoveAfter, RejectionReason, WorkloadSpec,
+        Kind, Ledger, MoveAfter, RejectionReason, Storage, WorkloadSpec,
         apply::reject,
         validate::{Checked, ensure},
     },
@@ -94,7 +97,7 @@ fn is_within(path: &str, directory: &str) -> bool {
 }
 
 pub(in crate::ledger) fn check(spec: &WorkloadSpec) -> Checked {
-    let Some(volume) = spec.storage.volume() else { return Ok(()) };
+    let Storage::Volume { volume, snapshots } = &spec.storage else { return Ok(()) };
     let name = &spec.name;
     ensure(spec.kind == Kind::Singleton, || volumes::ONLY_SINGLETONS.with(&[name]))?;
     let is_valid_sync = match volume.sync {
@@ -104,8 +107,7 @@ pub(in crate::ledger) fn check(spec: &WorkloadSpec) -> Checked {
     let settings = [
         (
             "data.path",
-            VolumeSpec::is_path(&volume.path)
-                && spec.storage.snapshots().into_iter().all(|data| data.path == volume.path),
+            VolumeSpec::is_path(&volume.path) && snapshots.iter().all(|data| data.path == volume.path),
         ),
         (
             "data.also",
@@ -131,7 +133,7 @@ impl Ledger {
         let name = &spec.name;
         let servers = self.workloads.get(&volume_name(name));
         if let Some(existing) =
-            servers.filter(|servers| !servers.deleted).and_then(|servers| servers.spec.storage.servers())
+            servers.filter(|servers| !servers.deleted).and_then(|servers| servers.spec.storage.roles())
         {
             let keeps_path = spec.data_directory().is_none_or(|path| path == existing.path);
             ensure(keeps_path, || volumes::PATH_IS_FIXED.with(&[name, &existing.path]))?;

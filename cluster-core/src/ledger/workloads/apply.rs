@@ -9,7 +9,8 @@ use super::{
 use crate::{
     ids::FailureId,
     ledger::{
-        CheckSpec, FailureState, Feature, FileSpec, Ledger, Rejection, RejectionReason, Reply,
+        CheckSpec, FailureState, Feature, FileSpec, Ledger, Rejection, RejectionReason, Reply, ServerSpec,
+        Storage,
         apply::{Entry, Outcome, reject},
         validate, volume_name,
     },
@@ -413,8 +414,12 @@ impl WorkloadSpec {
             + checks.sum::<usize>()
             + self.files.values().map(FileSpec::bytes).sum::<usize>()
             + self.addresses.len() * ADDRESS_BYTES
-            + self.storage.volume().map_or(0, |volume| volume.path.len())
             + self.further_directories().iter().map(|path| path.len() + AROUND_BYTES).sum::<usize>()
-            + self.storage.servers().map_or(0, |database| database.bytes())
+            + match &self.storage {
+                Storage::Volume { volume, .. } => volume.path.len(),
+                Storage::Servers(ServerSpec::Volume(servers)) => servers.volume.path.len(),
+                Storage::Servers(ServerSpec::Postgresql(database)) => database.bytes(),
+                Storage::None | Storage::Snapshots(_) | Storage::Conflicting(_) => 0,
+            }
     }
 }

@@ -145,7 +145,7 @@ impl WorkloadSpec {
 
     /// What the server of a database is started with.
     fn server(&self) -> Option<(u32, &str, Option<&str>)> {
-        let database = self.storage.servers()?;
+        let database = self.storage.postgresql()?;
         Some((database.version, &database.path, database.image.as_deref()))
     }
 }

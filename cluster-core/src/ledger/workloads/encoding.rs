@@ -4,9 +4,9 @@
 //! format, because fingerprints of requests depend on it.
 
 use crate::ledger::{
-    AddressSpec, CheckSpec, CronSchedule, DataSpec, DatabaseSpec, Driver, ExecSpec, FileSpec, Hooks, Kind,
-    MetricsSpec, PlacementSpec, PortProtocol, RecoverySpec, ReloadSpec, Resources, StorageParts, UpdateSpec,
-    VolumeSpec, WorkloadSpec, is_default,
+    AddressSpec, CheckSpec, CronSchedule, DataSpec, Driver, ExecSpec, FileSpec, Hooks, Kind, MetricsSpec,
+    PlacementSpec, PortProtocol, RecoverySpec, ReloadSpec, Resources, ServerSpec, Storage, StorageParts,
+    UpdateSpec, VolumeSpec, WorkloadSpec, is_default,
 };
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::{borrow::Cow, collections::BTreeMap};
@@ -46,7 +46,7 @@ struct Encoded<'s> {
     #[serde(default, skip_serializing_if = "is_default")]
     drain_wait_ms: Option<u64>,
     #[serde(default, skip_serializing_if = "is_default")]
-    database: Option<Cow<'s, DatabaseSpec>>,
+    database: Option<Cow<'s, ServerSpec>>,
     #[serde(default, skip_serializing_if = "is_default")]
     volume: Option<Cow<'s, VolumeSpec>>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -69,6 +69,13 @@ struct Encoded<'s> {
 
 impl Serialize for WorkloadSpec {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let (data, database, volume) = match &self.storage {
+            Storage::None => (None, None, None),
+            Storage::Snapshots(data) => (Some(&**data), None, None),
+            Storage::Volume { volume, snapshots } => (snapshots.as_deref(), None, Some(&**volume)),
+            Storage::Servers(servers) => (None, Some(servers), None),
+            Storage::Conflicting(all) => (all.data.as_ref(), all.database.as_ref(), all.volume.as_deref()),
+        };
         let encoded = Encoded {
             name: Cow::Borrowed(&self.name),
             kind: self.kind,
@@ -96,9 +103,9 @@ impl Serialize for WorkloadSpec {
             ignored_paths: Cow::Borrowed(&self.ignored_paths),
             rehearse_every_ms: self.rehearse_every_ms,
             no_data: self.no_data,
-            data: self.storage.snapshots().map(Cow::Borrowed),
-            database: self.storage.servers().map(Cow::Borrowed),
-            volume: self.storage.volume().map(Cow::Borrowed),
+            data: data.map(Cow::Borrowed),
+            database: database.map(Cow::Borrowed),
+            volume: volume.map(Cow::Borrowed),
         };
         encoded.serialize(serializer)
     }
@@ -114,7 +121,7 @@ impl From<Encoded<'_>> for WorkloadSpec {
     fn from(encoded: Encoded<'_>) -> Self {
         let storage = StorageParts {
             data: encoded.data.map(Cow::into_owned),
-            database: encoded.database.map(Cow::into_owned).map(Box::new),
+            database: encoded.database.map(Cow::into_owned),
             volume: encoded.volume.map(Cow::into_owned).map(Box::new),
         };
         Self {

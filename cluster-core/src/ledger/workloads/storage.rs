@@ -1,7 +1,7 @@
 //! Where a workload keeps its data.
 
 use super::spec::DataSpec;
-use crate::ledger::{BackupSpec, DatabaseSpec, Secret, VolumeSpec};
+use crate::ledger::{ArchiveSpec, BackupSpec, DatabaseSpec, Lose, Secret, VolumeServersSpec, VolumeSpec};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Storage {
@@ -11,20 +11,53 @@ pub enum Storage {
     Snapshots(Box<DataSpec>),
     /// A replicated directory. Its snapshots are only a backup. From feature level 4 on.
     Volume { volume: Box<VolumeSpec>, snapshots: Option<Box<DataSpec>> },
-    /// The replicas are the servers of a database. From feature level 3 on.
-    Postgresql(Box<DatabaseSpec>),
-    /// The replicas keep the copies of another workload's volume. They have the roles and orders of a database's servers.
-    /// Only the ledger creates such a workload.
-    VolumeServers(Box<DatabaseSpec>),
+    /// The replicas are a primary and its standbys, each with data that stays on its host. From feature level 3 on.
+    Servers(ServerSpec),
     /// A request for a database that also has a directory. The ledger rejects it, but a log may contain it.
     Conflicting(Box<StorageParts>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ServerSpec {
+    Postgresql(Box<DatabaseSpec>),
+    /// The servers keep the copies of another workload's volume.
+    Volume(Box<VolumeServersSpec>),
+}
+
+/// What the roles depend on. Both kinds of servers have the same roles.
+#[derive(Clone, Copy, Debug)]
+pub struct RoleSpec<'s> {
+    pub lose: Lose,
+    /// Writes wait while no standby confirms them.
+    pub strict: bool,
+    pub path: &'s str,
+    /// The node whose existing data is adopted.
+    pub from: Option<&'s str>,
+}
+
+impl ServerSpec {
+    #[must_use]
+    pub fn of_volume(volume: VolumeSpec, from: Option<String>) -> Self {
+        Self::Volume(Box::new(VolumeServersSpec { volume, from }))
+    }
+
+    #[must_use]
+    pub fn roles(&self) -> RoleSpec<'_> {
+        let (lose, strict, path, from) = match self {
+            Self::Postgresql(database) => (database.lose, database.strict, &database.path, &database.from),
+            Self::Volume(servers) => {
+                (Lose::Nothing, servers.volume.strict, &servers.volume.path, &servers.from)
+            }
+        };
+        RoleSpec { lose, strict, path, from: from.as_deref() }
+    }
 }
 
 /// As files, the API and the ledger's encoding have it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StorageParts {
     pub data: Option<DataSpec>,
-    pub database: Option<Box<DatabaseSpec>>,
+    pub database: Option<ServerSpec>,
     pub volume: Option<Box<VolumeSpec>>,
 }
 
@@ -38,10 +71,7 @@ impl From<StorageParts> for Storage {
             StorageParts { database: None, volume: Some(volume), data } => {
                 Self::Volume { volume, snapshots: data.map(Box::new) }
             }
-            StorageParts { database: Some(servers), volume: None, data: None } => match servers.volume {
-                Some(_) => Self::VolumeServers(servers),
-                None => Self::Postgresql(servers),
-            },
+            StorageParts { database: Some(servers), volume: None, data: None } => Self::Servers(servers),
             parts => Self::Conflicting(Box::new(parts)),
         }
     }
@@ -53,60 +83,34 @@ impl Storage {
         Self::Volume { volume: Box::new(volume), snapshots: None }
     }
 
-    /// `from`: the node whose directory is adopted.
     #[must_use]
-    pub fn of_volume_servers(volume: &VolumeSpec, from: Option<String>) -> Self {
-        Self::VolumeServers(Box::new(DatabaseSpec {
-            path: volume.path.clone(),
-            strict: volume.strict,
-            from,
-            volume: Some(volume.clone()),
-            ..DatabaseSpec::default()
-        }))
-    }
-
-    #[must_use]
-    pub fn to_parts(&self) -> StorageParts {
-        StorageParts {
-            data: self.snapshots().cloned(),
-            database: self.servers().cloned().map(Box::new),
-            volume: self.volume().cloned().map(Box::new),
-        }
+    pub fn of_postgresql(database: DatabaseSpec) -> Self {
+        Self::Servers(ServerSpec::Postgresql(Box::new(database)))
     }
 
     /// The snapshots of a directory, whether or not that is replicated.
     #[must_use]
     pub fn snapshots(&self) -> Option<&DataSpec> {
         match self {
-            Self::Snapshots(data) => Some(data),
-            Self::Volume { snapshots, .. } => snapshots.as_deref(),
-            Self::Conflicting(parts) => parts.data.as_ref(),
-            Self::None | Self::Postgresql(_) | Self::VolumeServers(_) => None,
+            Self::Snapshots(data) | Self::Volume { snapshots: Some(data), .. } => Some(data),
+            _ => None,
         }
     }
 
     #[must_use]
     pub fn volume(&self) -> Option<&VolumeSpec> {
-        match self {
-            Self::Volume { volume, .. } => Some(volume),
-            Self::Conflicting(parts) => parts.volume.as_deref(),
-            Self::None | Self::Snapshots(_) | Self::Postgresql(_) | Self::VolumeServers(_) => None,
-        }
+        if let Self::Volume { volume, .. } = self { Some(volume) } else { None }
     }
 
-    /// Set if the replicas are a primary and its standbys, each with data that stays on its host.
+    /// `None` unless the replicas are servers.
     #[must_use]
-    pub fn servers(&self) -> Option<&DatabaseSpec> {
-        match self {
-            Self::Postgresql(servers) | Self::VolumeServers(servers) => Some(servers),
-            Self::Conflicting(parts) => parts.database.as_deref(),
-            Self::None | Self::Snapshots(_) | Self::Volume { .. } => None,
-        }
+    pub fn roles(&self) -> Option<RoleSpec<'_>> {
+        if let Self::Servers(servers) = self { Some(servers.roles()) } else { None }
     }
 
     #[must_use]
     pub fn postgresql(&self) -> Option<&DatabaseSpec> {
-        self.servers().filter(|_| !matches!(self, Self::VolumeServers(_)))
+        if let Self::Servers(ServerSpec::Postgresql(database)) = self { Some(database) } else { None }
     }
 
     pub fn snapshots_mut(&mut self) -> Option<&mut DataSpec> {
@@ -121,22 +125,22 @@ impl Storage {
     }
 
     pub fn postgresql_mut(&mut self) -> Option<&mut DatabaseSpec> {
-        if let Self::Postgresql(database) = self { Some(database) } else { None }
+        if let Self::Servers(ServerSpec::Postgresql(database)) = self { Some(database) } else { None }
     }
 
     #[must_use]
-    pub fn has_snapshots(&self) -> bool {
-        self.snapshots().is_some()
+    pub const fn has_snapshots(&self) -> bool {
+        matches!(self, Self::Snapshots(_) | Self::Volume { snapshots: Some(_), .. })
     }
 
     #[must_use]
-    pub fn has_volume(&self) -> bool {
-        self.volume().is_some()
+    pub const fn has_volume(&self) -> bool {
+        matches!(self, Self::Volume { .. })
     }
 
     #[must_use]
-    pub fn has_servers(&self) -> bool {
-        self.servers().is_some()
+    pub const fn has_servers(&self) -> bool {
+        matches!(self, Self::Servers(_))
     }
 
     /// Whether another host has the data only as far as the last snapshot.
@@ -147,21 +151,34 @@ impl Storage {
 
     /// Whether other hosts keep current copies of the data.
     #[must_use]
-    pub fn is_replicated(&self) -> bool {
-        self.has_volume() || self.has_servers()
+    pub const fn is_replicated(&self) -> bool {
+        matches!(self, Self::Volume { .. } | Self::Servers(_))
     }
 
     /// How snapshots of the directory or the database are written.
     #[must_use]
     pub fn backup(&self) -> Option<&BackupSpec> {
-        self.snapshots().map(|data| &data.backup).or_else(|| self.servers()?.backup.as_ref())
+        match self {
+            Self::Servers(ServerSpec::Postgresql(database)) => database.backup.as_ref(),
+            _ => self.snapshots().map(|data| &data.backup),
+        }
     }
 
     pub fn backup_mut(&mut self) -> Option<&mut BackupSpec> {
         match self {
-            Self::Postgresql(database) => database.backup.as_mut(),
+            Self::Servers(ServerSpec::Postgresql(database)) => database.backup.as_mut(),
             _ => self.snapshots_mut().map(|data| &mut data.backup),
         }
+    }
+
+    /// The continuous backup of a database.
+    #[must_use]
+    pub fn archive(&self) -> Option<&ArchiveSpec> {
+        self.postgresql()?.archive.as_ref()
+    }
+
+    pub fn archive_mut(&mut self) -> Option<&mut ArchiveSpec> {
+        self.postgresql_mut()?.archive.as_mut()
     }
 
     /// For an operator's rollback: stays with a repository that has another password than the earlier one. The earlier one
@@ -174,9 +191,7 @@ impl Storage {
         {
             own.to.clone_from(&present.to);
         }
-        let own = self.postgresql_mut().and_then(|database| database.archive.as_mut());
-        if let Some((own, present)) =
-            own.zip(present.postgresql().and_then(|database| database.archive.as_ref()))
+        if let Some((own, present)) = self.archive_mut().zip(present.archive())
             && differs(&own.password, &present.password)
         {
             own.to.clone_from(&present.to);
@@ -192,9 +207,8 @@ impl Storage {
             own.password.clone_from(&present.password);
             own.no_password = present.no_password;
         }
-        let own = self.postgresql_mut().and_then(|database| database.archive.as_mut());
-        let present = present.postgresql().and_then(|database| database.archive.as_ref());
-        if let Some((own, present)) = own.zip(present).filter(|(a, b)| a.to == b.to) {
+        if let Some((own, present)) = self.archive_mut().zip(present.archive()).filter(|(a, b)| a.to == b.to)
+        {
             own.keep_ms = own.keep_ms.max(present.keep_ms);
         }
     }

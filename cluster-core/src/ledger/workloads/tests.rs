@@ -25,6 +25,19 @@ fn applying_an_unchanged_specification_changes_nothing() {
 }
 
 #[test]
+fn storage_that_only_a_log_may_contain_is_rejected() {
+    use crate::ledger::{DatabaseSpec, ServerSpec, Storage, StorageParts, VolumeSpec};
+    let volume = VolumeSpec::new("/srv/db", 2);
+    let database = Some(ServerSpec::Postgresql(Box::<DatabaseSpec>::default()));
+    let both = StorageParts { database, volume: Some(Box::new(volume.clone())), data: None };
+    for storage in [both.into(), Storage::Servers(ServerSpec::of_volume(volume, None))] {
+        let spec = WorkloadSpec { storage, ..WorkloadSpec::new("db", Kind::Replicas, &[]) };
+        let applied = Body::WorkloadsApplied { specs: vec![spec], if_version: None };
+        assert_eq!(Script::with(&["n1"]).refused(applied), "INVALID");
+    }
+}
+
+#[test]
 fn all_specifications_are_applied_or_none() {
     let mut script = Script::new();
     let specs = vec![singleton("good"), WorkloadSpec { replicas: 2, ..singleton("bad") }];

@@ -66,7 +66,7 @@ impl Ledger {
     }
 
     fn place_of_database(&self, name: &str) -> Option<VersionPlace> {
-        Some(self.workloads.get(name)?.spec.storage.servers()?.place())
+        Some(self.workloads.get(name)?.spec.storage.postgresql()?.place())
     }
 
     /// Puts `spec` in the place of the version that asked for an upgrade. `failure`: why, unless an operator wants it.

@@ -29,7 +29,8 @@ use crate::{
     lease::LeaseKind,
     ledger::{
         AgentState, DataPlace, InstanceState, Kind, Ledger, Node, NodeState, Placement, Preparation,
-        Readiness, Role, Scheduling, Slot, Spread, Workload, WorkloadSpec,
+        Readiness, Role, Scheduling, ServerSpec, Slot, Spread, Storage, VOLUME_ABILITY, Workload,
+        WorkloadSpec,
     },
     text::{
         Text,
@@ -297,9 +298,11 @@ pub const LEASE_ABILITY: &str = "leases";
 #[must_use]
 pub fn needs(spec: &WorkloadSpec) -> Vec<String> {
     let mut needs = spec.driver.needs(spec);
-    needs.extend(spec.storage.servers().into_iter().flat_map(|database| database.needs()));
-    if spec.storage.has_snapshots() {
-        needs.push("backup".to_owned());
+    match &spec.storage {
+        Storage::Servers(ServerSpec::Postgresql(database)) => needs.extend(database.needs()),
+        Storage::Servers(ServerSpec::Volume(_)) => needs.push(VOLUME_ABILITY.to_owned()),
+        Storage::Snapshots(_) | Storage::Volume { snapshots: Some(_), .. } => needs.push("backup".to_owned()),
+        Storage::None | Storage::Volume { snapshots: None, .. } | Storage::Conflicting(_) => {}
     }
     needs
 }

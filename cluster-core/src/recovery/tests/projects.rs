@@ -197,9 +197,7 @@ fn projects_share_a_host_if_their_addresses_for_a_port_differ() {
                 project.bound_ports.extend(bound.map(|at| at.parse::<SocketAddr>().unwrap()))
             };
             let mut spec = WorkloadSpec { name: name.to_owned(), ..as_compose("one", bind) };
-            let mut parts = spec.storage.to_parts();
-            parts.data.as_mut().unwrap().path = format!("/srv/{name}");
-            spec.storage = parts.into();
+            spec.storage.snapshots_mut().unwrap().path = format!("/srv/{name}");
             play.apply(vec![spec]);
             play.run(10_000);
         }

@@ -26,7 +26,7 @@ pub(super) struct Primaries {
 
 impl Primaries {
     pub fn observe(&mut self, now: u64, ledger: &Ledger, is_on: impl Fn(NodeId) -> bool) {
-        for database in Database::all(ledger).filter(|database| database.volume().is_none()) {
+        for database in Database::all(ledger).filter(|database| database.postgresql().is_some()) {
             let writing =
                 database.leading().filter(|(primary, _)| is_on(primary.node) && !primary.steps_down);
             let Some(to) = writing.map(|(primary, _)| primary.node) else {

@@ -14,7 +14,7 @@ use crate::{
         volume::orders::VolumeOrders,
     },
     ids::Generation,
-    ledger::{Loss, ServerState, VolumeSpec},
+    ledger::{Loss, ServerSpec, ServerState, VolumeSpec},
 };
 use primary::{Primary, Tenure};
 
@@ -29,7 +29,8 @@ pub struct Assignment {
 impl Assignment {
     #[must_use]
     pub fn of(mut general: Orders) -> Option<Self> {
-        Some(Self { volume: general.volume.take()?, spec: general.spec.volume.take()?, general })
+        let ServerSpec::Volume(servers) = &general.spec else { return None };
+        Some(Self { spec: servers.volume.clone(), volume: general.volume.take()?, general })
     }
 }
 

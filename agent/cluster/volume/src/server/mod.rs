@@ -18,7 +18,7 @@ use crate::{
     settings::{self, RunDirectory, Settings},
 };
 use cluster_core::{
-    ledger::ServerReport,
+    ledger::{ServerReport, ServerSpec},
     volume::role::{Assignment, Role},
 };
 use holdfast_database::link::Link;
@@ -68,7 +68,7 @@ fn release_large_buffers() {
     unsafe { libc::mallopt(libc::M_MMAP_THRESHOLD, 128 << 10) };
 }
 
-fn serve(mut copy: LocalCopy, link: &Link) {
+fn serve(mut copy: LocalCopy, link: &Link<ServerSpec>) {
     let mut role = Role::default();
     let mut assignment = None;
     let mut last = ServerReport::default();

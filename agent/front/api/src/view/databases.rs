@@ -57,9 +57,7 @@ impl ApiView<'_> {
             used_percent: usage.map(|usage| usage.used_percent),
             grows_to_bytes: usage
                 .and_then(|usage| Some(volume.usable_bytes()).filter(|usable| *usable > usage.size_bytes)),
-            transferring: volume.is_adopting()
-                || volume.is_moving()
-                || !volume.service()?.spec.storage.has_volume(),
+            transferring: volume.is_adopting() || volume.is_moving() || !volume.is_wanted(),
             damaged_nodes: integrity.damaged.keys().map(|node| self.ledger.node_name(*node)).collect(),
             undecided_blocks: integrity.undecided_blocks,
             affected_files: integrity.files.clone(),
@@ -102,7 +100,7 @@ fn restored(database: &Database<'_>) -> Option<v1::RestoredState> {
 }
 
 fn archive(database: &Database<'_>) -> Option<v1::Archive> {
-    database.spec.archive.as_ref()?;
+    database.archive()?;
     let status = &database.roles.archiving;
     let test = |test: &RestoreTest| v1::RestoreTest {
         node: database.ledger.node_name(test.node),
@@ -168,7 +166,7 @@ fn server(database: &Database<'_>, node: NodeId) -> v1::DatabaseServer {
     v1::DatabaseServer {
         node: database.ledger.node_name(node),
         role: role.into(),
-        lag_ms: standby.filter(|_| database.volume().is_none()).map(|standby| standby.lag_ms),
+        lag_ms: standby.filter(|_| database.postgresql().is_some()).map(|standby| standby.lag_ms),
         copied_percent: report.and_then(|report| {
             if let ServerState::Copies { percent } = report.state { Some(percent) } else { None }
         }),

@@ -32,7 +32,7 @@ impl ApiView<'_> {
             }
         }
         for (name, workload) in self.ledger.listed_workloads() {
-            let archive = workload.spec.storage.postgresql().and_then(|database| database.archive.as_ref());
+            let archive = workload.spec.storage.archive();
             if archive.is_some_and(|archive| archive.lacks_password()) {
                 verdict.add(Health::Degraded, status::ARCHIVE_NOT_ENCRYPTED.with(&[name]));
             }

@@ -18,13 +18,13 @@ fn ordered(name: &str, order: ArchiveOrder) -> Body {
 /// Whether it is a database whose only backup is its archive.
 pub fn has_only_archive(ledger: &Ledger, name: &str) -> bool {
     Database::named(ledger, name)
-        .is_some_and(|database| database.spec.archive.is_some() && database.spec.backup.is_none())
+        .is_some_and(|database| database.archive().is_some() && database.backup().is_none())
 }
 
 /// The archive has the commits since the newest snapshot, and no server may have them.
 fn is_down_with_archive(ledger: &Ledger, name: &str) -> bool {
     Database::named(ledger, name).is_some_and(|database| {
-        database.spec.archive.is_some() && database.leading().is_none() && !database.workload.stopped
+        database.archive().is_some() && database.leading().is_none() && !database.workload.stopped
     })
 }
 
@@ -32,7 +32,7 @@ fn is_down_with_archive(ledger: &Ledger, name: &str) -> bool {
 pub fn check_encryption(ledger: &Ledger, spec: &WorkloadSpec) -> Result<(), Status> {
     let changes_it = || {
         let known = Database::named(ledger, &spec.name)?;
-        let (old, new) = (known.spec.archive.as_ref()?, spec.storage.servers()?.archive.as_ref()?);
+        let (old, new) = (known.archive()?, spec.storage.archive()?);
         let works = known.archive_content().is_some() && known.archive_problem().is_none();
         Some(works && old.to == new.to && old.password.is_some() != new.password.is_some())
     };
@@ -48,7 +48,7 @@ pub fn check_encryption(ledger: &Ledger, spec: &WorkloadSpec) -> Result<(), Stat
 
 /// `None` if the workload has no archive.
 pub fn backup_order(ledger: &Ledger, name: &str, starts_over: bool) -> Option<Body> {
-    Database::named(ledger, name)?.spec.archive.as_ref()?;
+    Database::named(ledger, name)?.archive()?;
     Some(ordered(name, ArchiveOrder::Backup { starts_over }))
 }
 
@@ -71,7 +71,7 @@ pub fn restore_order(
         }
         (None, _) => return Ok(None),
     };
-    let database = Database::named(ledger, name).filter(|database| database.spec.archive.is_some());
+    let database = Database::named(ledger, name).filter(|database| database.archive().is_some());
     if let Some(time) = point.time() {
         database.iter().try_for_each(|database| check_time(database, time, now))?;
     }
@@ -96,7 +96,7 @@ fn check_time(database: &Database<'_>, time: WallTime, now: WallTime) -> Result<
     // Of many spans, the oldest aren't listed.
     let may_be_unlisted = content.spans.len() >= SPANS_MAX && content.spans[0].from > time;
     match content.spans.iter().rfind(|span| span.contains(time)) {
-        Some(span) if span.version != database.place().version => refuse(format!(
+        Some(span) if Some(span.version) != database.version() => refuse(format!(
             "at {shown} UTC, {name} had PostgreSQL {}; restore that beside it, with --as NAME",
             span.version
         )),

@@ -18,7 +18,7 @@ pub fn check(ledger: &Ledger, specs: &[WorkloadSpec]) -> Result<(), Status> {
         let known = ledger
             .workloads
             .get(&spec.name)
-            .filter(|known| is_replicated(&known.spec) == is_replicated(spec));
+            .filter(|known| known.spec.storage.is_replicated() == spec.storage.is_replicated());
         directories(spec)
             .any(|path| known.is_none_or(|known| directories(&known.spec).all(|old| old != path)))
     };
@@ -32,9 +32,10 @@ pub fn check(ledger: &Ledger, specs: &[WorkloadSpec]) -> Result<(), Status> {
     });
     let all: Vec<&WorkloadSpec> =
         staying.map(|known| -> &WorkloadSpec { &known.spec }).chain(specs).collect();
-    let databases: Vec<&WorkloadSpec> = all.iter().copied().filter(|spec| is_replicated(spec)).collect();
+    let databases: Vec<&WorkloadSpec> =
+        all.iter().copied().filter(|spec| spec.storage.is_replicated()).collect();
     for spec in changed {
-        let others = if is_replicated(spec) { &all } else { &databases };
+        let others = if spec.storage.is_replicated() { &all } else { &databases };
         for other in others.iter().filter(|other| other.name != spec.name && may_meet(spec, other)) {
             check_apart(spec, &other.name, directories(other))?;
         }
@@ -71,10 +72,6 @@ fn check_observed_database(ledger: &Ledger, spec: &WorkloadSpec) -> Result<(), S
     Err(invalid("INVALID_SPEC", text))
 }
 
-fn is_replicated(spec: &WorkloadSpec) -> bool {
-    spec.storage.is_replicated()
-}
-
 fn check_apart(spec: &WorkloadSpec, other: &str, taken: impl Iterator<Item = PathBuf>) -> Result<(), Status> {
     for taken in taken {
         if let Some(own) = directories(spec).find(|own| own.starts_with(&taken) || taken.starts_with(own)) {
@@ -92,7 +89,7 @@ fn check_apart(spec: &WorkloadSpec, other: &str, taken: impl Iterator<Item = Pat
 }
 
 fn directories(spec: &WorkloadSpec) -> impl Iterator<Item = PathBuf> {
-    let of_database = spec.storage.servers().map(|database| &database.path).into_iter();
+    let of_database = spec.storage.roles().map(|roles| roles.path).into_iter();
     let of_database = of_database.flat_map(|path| [path.into(), format!("{path}.holdfast").into()]);
     of_database.chain(spec.data_directories().map(PathBuf::from))
 }
@@ -111,7 +108,7 @@ mod tests {
     fn database(name: &str, path: &str, hosts: &str) -> WorkloadSpec {
         let mut spec = WorkloadSpec::new(name, Kind::Replicas, &[]);
         spec.storage =
-            Storage::Postgresql(Box::new(DatabaseSpec { path: path.to_owned(), ..DatabaseSpec::default() }));
+            Storage::of_postgresql(DatabaseSpec { path: path.to_owned(), ..DatabaseSpec::default() });
         spec.placement.require = hosts.to_owned();
         spec
     }

@@ -161,7 +161,7 @@ pub fn check_removal(ledger: &Ledger, node: NodeId, accepts_loss: bool) -> Resul
     }
     let replicated = Database::all(ledger)
         .filter(|copies| !copies.workload.deleted && copies.has_every_commit_only_on(node));
-    let names = replicated.map(|copies| copies.volume().map_or(copies.name(), |volume| volume.service_name));
+    let names = replicated.map(|copies| copies.listed_name());
     let names: Vec<String> = names.chain(ledger.directories_on(node)).map(str::to_owned).collect();
     if names.is_empty() || accepts_loss {
         return Ok(names);

@@ -49,7 +49,7 @@ fn time_for(specs: &[WorkloadSpec]) -> Duration {
 }
 
 fn adopted_from(spec: &WorkloadSpec) -> Option<&str> {
-    spec.storage.servers()?.from.as_deref()
+    spec.storage.roles()?.from
 }
 
 /// Takes `from` out of a database that has had a primary, where it means nothing any more. A volume gets the node on
@@ -144,17 +144,14 @@ impl Check {
             let nodes = nodes_for(ledger, &spec, &v1::PlannedChange::default());
             return has_needs.then_some(Self { spec, nodes, needs_all: false });
         };
+        let old = known.postgresql()?;
         let has_new_archive = new.archive.as_ref().is_some_and(|archive| {
-            known
-                .spec
-                .archive
-                .as_ref()
-                .is_none_or(|old| old.to != archive.to || old.password != archive.password)
+            old.archive.as_ref().is_none_or(|old| old.to != archive.to || old.password != archive.password)
         });
-        let needs_all = new.version > known.spec.version || has_new_archive;
+        let needs_all = new.version > old.version || has_new_archive;
         // A repository that is away must not prevent a change of the rules.
         new.archive.take_if(|_| !needs_all);
-        if new.logins == known.spec.logins {
+        if new.logins == old.logins {
             new.logins.clear();
         }
         (needs_all || !new.logins.is_empty()).then(|| Self {

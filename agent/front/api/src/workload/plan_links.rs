@@ -61,7 +61,7 @@ fn warning_about_snapshots(spec: &WorkloadSpec) -> Option<String> {
 
 fn keys_of_warnings(spec: &WorkloadSpec) -> Vec<&'static str> {
     let mut keys = Vec::new();
-    if spec.data_directory().is_some() && spec.storage.postgresql().is_none() {
+    if spec.data_directory().is_some() {
         keys.push(links::KEY);
     }
     if spec.data_directory().is_some() && !spec.driver.bind_mounts().is_empty() {

@@ -29,8 +29,8 @@ pub fn complete(ledger: &Ledger, spec: &mut WorkloadSpec) {
             backup.keep_longer = KeepLonger::USUAL_AT_LEVEL_5;
         }
     }
-    if let Some(archive) = spec.storage.postgresql_mut().and_then(|database| database.archive.as_mut()) {
-        let old = present.and_then(Storage::postgresql).and_then(|database| database.archive.as_ref());
+    if let Some(archive) = spec.storage.archive_mut() {
+        let old = present.and_then(Storage::archive);
         if !archive.no_password {
             choose(
                 &mut archive.password,
@@ -49,7 +49,7 @@ fn choose(password: &mut Option<Secret>, stays_open: bool) {
 pub fn check(ledger: &Ledger, specs: &[WorkloadSpec]) -> Result<(), Status> {
     for spec in specs {
         let of_snapshots = spec.storage.backup().map(|backup| (&backup.password, backup.no_password));
-        let archive = spec.storage.postgresql().and_then(|database| database.archive.as_ref());
+        let archive = spec.storage.archive();
         let of_archive = archive.map(|archive| (&archive.password, archive.no_password));
         for (password, no_password) in of_snapshots.into_iter().chain(of_archive) {
             if password.is_some() && no_password {

@@ -15,7 +15,7 @@ mod search;
 
 use crate::thread;
 use cluster_core::{
-    ledger::{Concern, Feature, Ledger, WorkloadSpec},
+    ledger::{Concern, Feature, Ledger, Storage, WorkloadSpec},
     limits::clip,
     text::{Part, Text, catalogue::volumes},
 };
@@ -144,7 +144,7 @@ fn ignored_sources(spec: &WorkloadSpec) -> Vec<String> {
 
 /// A hook may copy the data into the directory before each snapshot.
 fn may_dump_its_data(spec: &WorkloadSpec) -> bool {
-    spec.storage.moves_by_snapshots() && spec.storage.backup().is_some_and(|backup| backup.before.is_some())
+    matches!(&spec.storage, Storage::Snapshots(data) if data.backup.before.is_some())
 }
 
 /// Returns when `changes` is closed.

@@ -4,7 +4,7 @@ use super::{Launch, Notification, Runtime, client_files};
 use crate::{abilities::Abilities, exec_check::Runner};
 use cluster_core::{
     driver::exec::Process,
-    ledger::{DATABASE_PORT, DatabaseSpec, ReloadSpec, Storage, VOLUME_PORT, service_of_volume},
+    ledger::{DATABASE_PORT, DatabaseSpec, ReloadSpec, ServerSpec, Storage, VOLUME_PORT, listed_name},
     text::Text,
 };
 use holdfast_database::protocol;
@@ -19,8 +19,8 @@ impl Runtime for Process {
         guard.group.clone_from(&launch.spec.exec.group);
         guard.stop_method = Some(StopMethod::of(&launch.spec.recovery));
         match &launch.spec.storage {
-            Storage::Postgresql(database) => database_server(guard, launch, database)?,
-            Storage::VolumeServers(_) => volume_server(guard, launch)?,
+            Storage::Servers(ServerSpec::Postgresql(database)) => database_server(guard, launch, database)?,
+            Storage::Servers(ServerSpec::Volume(_)) => volume_server(guard, launch)?,
             Storage::None | Storage::Snapshots(_) | Storage::Volume { .. } | Storage::Conflicting(_) => {}
         }
         Ok(None)
@@ -58,7 +58,7 @@ fn volume_server(guard: &mut GuardSpec, launch: &Launch<'_>) -> Result<(), Text>
     // The copy may have been placed here before the agent's unit was changed.
     holdfast_volume::check_shared_mounts().map_err(|error| error.to_string())?;
     let settings = holdfast_volume::Settings {
-        service: service_of_volume(&spec.name).ok_or("it belongs to no service")?.to_owned(),
+        service: listed_name(&spec.name).to_owned(),
         node: host.node,
         images: host.images(),
         port: ports.get(VOLUME_PORT).copied().ok_or("it has no port")?,

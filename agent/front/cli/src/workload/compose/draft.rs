@@ -15,7 +15,7 @@ use crate::{
     workload::state,
 };
 use cluster_core::{
-    ledger::{AddressSpec, ComposeSource, Driver, FileSource, Kind, VolumeSpec, WorkloadSpec},
+    ledger::{AddressSpec, ComposeSource, Driver, FileSource, Kind, Storage, VolumeSpec, WorkloadSpec},
     limits::NAME_BYTES,
 };
 use holdfast_compose::{
@@ -427,8 +427,9 @@ async fn add_volume<'s>(client: &CliClient, spec: &'s mut WorkloadSpec) -> &'s m
     let copies =
         if hosts < USUAL_COPIES as usize && hosts > 0 { *VolumeSpec::COPIES.start() } else { USUAL_COPIES };
     let path = spec.data_directory().map_or_else(|| data_path(&spec.name), str::to_owned);
-    let mut parts = spec.storage.to_parts();
-    parts.volume.get_or_insert_with(|| Box::new(VolumeSpec::new(&path, copies)));
-    spec.storage = parts.into();
+    if !spec.storage.has_volume() {
+        let snapshots = spec.storage.snapshots().cloned().map(Box::new);
+        spec.storage = Storage::Volume { volume: Box::new(VolumeSpec::new(&path, copies)), snapshots };
+    }
     spec.storage.volume_mut().expect("a project is no database")
 }

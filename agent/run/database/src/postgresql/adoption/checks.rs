@@ -17,9 +17,9 @@ use crate::{
         session::{self, Session, SessionError},
         wal::names_in,
     },
-    protocol::Settings,
+    protocol::{Orders, Settings},
 };
-use cluster_core::{database::duty::Orders, ledger::REPLICATION_USER};
+use cluster_core::ledger::REPLICATION_USER;
 use serde::Deserialize;
 use std::{fs, os::unix::fs::MetadataExt as _, path::Path};
 

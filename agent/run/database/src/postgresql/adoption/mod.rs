@@ -19,10 +19,9 @@ use super::{
 };
 use crate::{
     mount,
-    protocol::{Message, RepositoryAccess, Settings},
+    protocol::{Message, Orders, RepositoryAccess, Settings},
     say,
 };
-use cluster_core::database::duty::Orders;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, path::Path};
 use steps::Step;

@@ -12,9 +12,8 @@ use crate::{
         wal::Segment,
         work::Runner,
     },
-    protocol::RepositoryAccess,
+    protocol::{Orders, RepositoryAccess},
 };
-use cluster_core::database::duty::Orders;
 
 pub fn compare(host: &Host, orders: &Orders, access: Option<&RepositoryAccess>, findings: &mut Findings) {
     match find_beginning(host, orders, access) {

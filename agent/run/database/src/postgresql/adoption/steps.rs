@@ -15,9 +15,8 @@ use crate::{
         pgbackrest::Fault,
         process,
     },
-    protocol::{ADOPTION_COMMAND, RepositoryAccess, Settings, VARIABLE},
+    protocol::{ADOPTION_COMMAND, Orders, RepositoryAccess, Settings, VARIABLE},
 };
-use cluster_core::database::duty::Orders;
 use holdfast_common::{files, user};
 use serde::{Deserialize, Serialize};
 use std::{

@@ -4,11 +4,8 @@ use super::{
     choice::Choice,
     parse::{Fault, Reader},
 };
-use crate::postgresql::host::USER;
-use cluster_core::{
-    database::duty::Orders,
-    ledger::{ClientTls, DatabaseSpec, REPLICATION_USER},
-};
+use crate::{postgresql::host::USER, protocol::Orders};
+use cluster_core::ledger::{ClientTls, DatabaseSpec, REPLICATION_USER};
 use std::{
     net::{IpAddr, SocketAddr},
     path::Path,

@@ -23,13 +23,13 @@ use super::{
     host::Host,
     pgbackrest::{self, Fault, Repository},
 };
-use crate::{background::Task, protocol::Message};
+use crate::{
+    background::Task,
+    protocol::{Message, Orders},
+};
 use altered::Reversal;
 use choice::Choice;
-use cluster_core::{
-    database::duty::Orders,
-    ledger::{DatabaseSpec, ServerTls},
-};
+use cluster_core::ledger::{DatabaseSpec, ServerTls};
 use holdfast_common::files;
 use search::Change;
 use std::{fs, path::PathBuf};

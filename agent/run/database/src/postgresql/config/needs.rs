@@ -1,8 +1,10 @@
 //! What settings need of the host and of replication, as far as a trial on an empty database can't show it.
 
 use super::choice::{COPY_RATE, COPY_RATES, Choice};
-use crate::postgresql::host::{Host, USER};
-use cluster_core::database::duty::Orders;
+use crate::{
+    postgresql::host::{Host, USER},
+    protocol::Orders,
+};
 use holdfast_common::size::size;
 use rustix::fs::{Access, access};
 use std::{fs, path::PathBuf};

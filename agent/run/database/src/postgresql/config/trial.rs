@@ -10,7 +10,6 @@ use super::{
     parse::{line, lines},
     render, tls, update_files,
 };
-use crate::background::Streak;
 use crate::postgresql::{
     control::{Control, LockFile, Phase},
     error::{Error, Exit, Result},
@@ -20,7 +19,7 @@ use crate::postgresql::{
     session::{self, Session, SessionError},
     wal::USUAL_SEGMENT_BYTES,
 };
-use cluster_core::database::duty::Orders;
+use crate::{background::Streak, protocol::Orders};
 use postgres_protocol::escape::escape_literal;
 use std::{
     fs,

@@ -7,8 +7,7 @@ use super::{
     trial::{Failure, Trial},
     update_files,
 };
-use crate::{postgresql::host::Host, say};
-use cluster_core::database::duty::Orders;
+use crate::{postgresql::host::Host, protocol::Orders, say};
 use serde::{Deserialize, Serialize};
 use std::{
     fs,

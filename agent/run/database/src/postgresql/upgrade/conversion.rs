@@ -3,30 +3,29 @@
 //! The old data is cloned or copied, never linked. So it stays usable whatever happens to the new version.
 
 use super::{Fault, directories, losses};
-use crate::postgresql::{
-    config::{
-        choice::{ADOPTED, Choice},
-        parse::lines,
-        render,
-        trial::Trial,
-        update_files,
+use crate::{
+    postgresql::{
+        config::{
+            choice::{ADOPTED, Choice},
+            parse::lines,
+            render,
+            trial::Trial,
+            update_files,
+        },
+        control::Control,
+        copy_file::CopyFile,
+        error::{Error, Result},
+        files::{check_space, copy_durably, empty_directory, has_tablespaces, write_generation},
+        host::{self, Host},
+        own_files, pgbackrest, process,
+        session::{Session, SessionError},
+        software,
+        wal::names_in,
+        work::Runner,
     },
-    control::Control,
-    copy_file::CopyFile,
-    error::{Error, Result},
-    files::{check_space, copy_durably, empty_directory, has_tablespaces, write_generation},
-    host::{self, Host},
-    own_files, pgbackrest, process,
-    session::{Session, SessionError},
-    software,
-    wal::names_in,
-    work::Runner,
+    protocol::Orders,
 };
-use cluster_core::{
-    database::{duty::Orders, upgrade::UpgradeOrders},
-    ids::Generation,
-    ledger::UpgradeResult,
-};
+use cluster_core::{database::upgrade::UpgradeOrders, ids::Generation, ledger::UpgradeResult};
 use postgres_protocol::escape::escape_literal;
 use serde::Deserialize;
 use std::{
