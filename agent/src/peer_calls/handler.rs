@@ -23,7 +23,7 @@ use cluster_core::{
     time::WallTime,
     timing::Timing,
 };
-use futures::{StreamExt as _, future::BoxFuture, stream::BoxStream};
+use futures::{StreamExt as _, stream::BoxStream};
 use holdfast_access::enrolment::Enrolment;
 use holdfast_common::{
     clock,
@@ -224,6 +224,7 @@ impl Handler {
     }
 }
 
+#[tonic::async_trait]
 impl PeerHandler for Handler {
     fn check_sender(&self, sender: &Sender, node: NodeId) -> Result<(), Refused> {
         self.check_process(sender)?;
@@ -233,8 +234,8 @@ impl PeerHandler for Handler {
         sender.node.check(node, name.as_deref())
     }
 
-    fn enrol(&self, sender: Sender, request: EnrolRequest) -> BoxFuture<'_, Result<Signed, Refused>> {
-        Box::pin(async move { self.enrolment.enrol(&sender, request).await })
+    async fn enrol(&self, sender: Sender, request: EnrolRequest) -> Result<Signed, Refused> {
+        self.enrolment.enrol(&sender, request).await
     }
 
     fn authority_key(&self, cluster: ClusterId, from: NodeId) -> Result<String, Refused> {
@@ -256,13 +257,11 @@ impl PeerHandler for Handler {
         Ok(&self.setups)
     }
 
-    fn image(&self, cluster: ClusterId, wanted: WantedImage) -> BoxFuture<'_, Result<Archive, Refused>> {
-        Box::pin(async move {
-            self.check_cluster(cluster)?;
-            let image = self.replica.read(|ledger| super::images::recorded(ledger, &wanted));
-            let image = image.ok_or_else(|| Refused::No("the workload has no such image".into()))?;
-            self.images.archive(&self.identity.cluster_name, &image).await
-        })
+    async fn image(&self, cluster: ClusterId, wanted: WantedImage) -> Result<Archive, Refused> {
+        self.check_cluster(cluster)?;
+        let image = self.replica.read(|ledger| super::images::recorded(ledger, &wanted));
+        let image = image.ok_or_else(|| Refused::No("the workload has no such image".into()))?;
+        self.images.archive(&self.identity.cluster_name, &image).await
     }
 
     fn secret_keys(&self, cluster: ClusterId, from: NodeId) -> Result<String, Refused> {
@@ -281,104 +280,86 @@ impl PeerHandler for Handler {
         if to == me { Ok(()) } else { Err(Refused::No(format!("this is node {me}, not {to}").into())) }
     }
 
-    fn meet(&self, meeting: DiscoveryMessage) -> BoxFuture<'_, Result<DiscoveryMessage, Refused>> {
-        Box::pin(async move {
-            let cluster = self.membership.cluster();
-            let same_name = meeting.cluster_name == self.identity.cluster_name;
-            let theirs = meeting.cluster.filter(|theirs| same_name && cluster != Some(*theirs));
-            let replaced = theirs.and_then(|theirs| self.notice(meeting.sender.node, theirs));
-            let mine = bootstrap::meeting(&self.identity, self.incarnation, cluster);
-            if same_name {
-                versions::check_meeting(&mine, &meeting).map_err(Refused::No)?;
+    async fn meet(&self, meeting: DiscoveryMessage) -> Result<DiscoveryMessage, Refused> {
+        let cluster = self.membership.cluster();
+        let same_name = meeting.cluster_name == self.identity.cluster_name;
+        let theirs = meeting.cluster.filter(|theirs| same_name && cluster != Some(*theirs));
+        let replaced = theirs.and_then(|theirs| self.notice(meeting.sender.node, theirs));
+        let mine = bootstrap::meeting(&self.identity, self.incarnation, cluster);
+        if same_name {
+            versions::check_meeting(&mine, &meeting).map_err(Refused::No)?;
+        }
+        if same_name && cluster.is_some() {
+            ensure_only_process(&self.live.borrow(), meeting.sender.node, meeting.sender.session)?;
+        }
+        if theirs.is_some() && cluster.is_some() && replaced.is_none() {
+            let (recovery, address) = (self.recovery.clone(), meeting.sender.address.clone());
+            // Ends with the time limit of the call; there is at most one.
+            tokio::spawn(async move { recovery.ask_back(&address).await });
+        }
+        let (mut waiting, mut founds) = (Vec::new(), false);
+        if cluster.is_none() && same_name {
+            let mut founding = self.founding.lock().await;
+            if let Some(waiting_event) = waiting_event(&meeting) {
+                founding.step(clock::raw(), waiting_event, &mut Vec::new());
             }
-            if same_name && cluster.is_some() {
-                ensure_only_process(&self.live.borrow(), meeting.sender.node, meeting.sender.session)?;
-            }
-            if theirs.is_some() && cluster.is_some() && replaced.is_none() {
-                let (recovery, address) = (self.recovery.clone(), meeting.sender.address.clone());
-                // Ends with the time limit of the call; there is at most one.
-                tokio::spawn(async move { recovery.ask_back(&address).await });
-            }
-            let (mut waiting, mut founds) = (Vec::new(), false);
-            if cluster.is_none() && same_name {
-                let mut founding = self.founding.lock().await;
-                if let Some(waiting_event) = waiting_event(&meeting) {
-                    founding.step(clock::raw(), waiting_event, &mut Vec::new());
-                }
-                founds = founding.founds();
-                waiting = founding.waiting().map(|(n, a)| (n, a.to_owned())).collect();
-            }
-            if same_name && cluster.is_some() && meeting.cluster.is_none_or(|c| Some(c) == cluster) {
-                let _stopping = self.inputs.send(Input::Met(Box::new(meeting))).await;
-            }
-            let (leader, voters) = {
-                let live = self.live.borrow();
-                let now_at = |id: &NodeId| live.members.get(id).map(|m| m.address.clone());
-                let place =
-                    |(id, logged): (&NodeId, &String)| (*id, now_at(id).unwrap_or_else(|| logged.clone()));
-                (live.leader, live.voters.iter().map(place).collect())
-            };
-            let members = self.acquaintances();
-            let second_addresses = self.second_addresses();
-            Ok(DiscoveryMessage {
-                founds,
-                members,
-                waiting,
-                voters,
-                leader,
-                replaced,
-                second_addresses,
-                ..mine
-            })
-        })
+            founds = founding.founds();
+            waiting = founding.waiting().map(|(n, a)| (n, a.to_owned())).collect();
+        }
+        if same_name && cluster.is_some() && meeting.cluster.is_none_or(|c| Some(c) == cluster) {
+            let _stopping = self.inputs.send(Input::Met(Box::new(meeting))).await;
+        }
+        let (leader, voters) = {
+            let live = self.live.borrow();
+            let now_at = |id: &NodeId| live.members.get(id).map(|m| m.address.clone());
+            let place =
+                |(id, logged): (&NodeId, &String)| (*id, now_at(id).unwrap_or_else(|| logged.clone()));
+            (live.leader, live.voters.iter().map(place).collect())
+        };
+        let members = self.acquaintances();
+        let second_addresses = self.second_addresses();
+        Ok(DiscoveryMessage { founds, members, waiting, voters, leader, replaced, second_addresses, ..mine })
     }
 
-    fn pledge(
-        &self,
-        cluster_name: String,
-        word: PledgeMessage,
-    ) -> BoxFuture<'_, Result<PledgeAnswer, Refused>> {
-        Box::pin(async move {
-            let mut effects = Vec::new();
-            let mut founding = self.founding.lock().await;
-            // An agent that belongs to a cluster must not answer: it may have founded the set, and its answer could
-            // release a member.
-            if cluster_name != self.identity.cluster_name || self.membership.cluster().is_some() {
-                return Err(Refused::No("this agent doesn't found that cluster".into()));
+    async fn pledge(&self, cluster_name: String, word: PledgeMessage) -> Result<PledgeAnswer, Refused> {
+        let mut effects = Vec::new();
+        let mut founding = self.founding.lock().await;
+        // An agent that belongs to a cluster must not answer: it may have founded the set, and its answer could
+        // release a member.
+        if cluster_name != self.identity.cluster_name || self.membership.cluster().is_some() {
+            return Err(Refused::No("this agent doesn't found that cluster".into()));
+        }
+        let holds = matches!(word, PledgeMessage::Enquire { set, .. } if founding.holds(set));
+        match word {
+            PledgeMessage::Ask(pledge) => founding.step(clock::raw(), Event::Asked(pledge), &mut effects),
+            PledgeMessage::Release { founder, set } => {
+                founding.step(clock::raw(), Event::Abandoned { founder, set }, &mut effects);
             }
-            let holds = matches!(word, PledgeMessage::Enquire { set, .. } if founding.holds(set));
-            match word {
-                PledgeMessage::Ask(pledge) => founding.step(clock::raw(), Event::Asked(pledge), &mut effects),
-                PledgeMessage::Release { founder, set } => {
-                    founding.step(clock::raw(), Event::Abandoned { founder, set }, &mut effects);
+            PledgeMessage::Enquire { .. } => {}
+        }
+        let (responder, pledged_to) = (self.identity.node, founding.pledged_to());
+        let mut answer = PledgeAnswer { responder, granted: false, pledged_to, holds };
+        for effect in effects {
+            match effect {
+                // Saved while the lock is held: the next question must not overtake this one on its way to the
+                // disk.
+                Effect::Persist(pledge) => {
+                    let pledged = pledge.is_some();
+                    let saved = self.membership.pledge(pledge).await;
+                    saved.map_err(|e| Refused::Unavailable(e.to_string().into()))?;
+                    if pledged {
+                        self.consensus.prepare();
+                    }
                 }
-                PledgeMessage::Enquire { .. } => {}
-            }
-            let (responder, pledged_to) = (self.identity.node, founding.pledged_to());
-            let mut answer = PledgeAnswer { responder, granted: false, pledged_to, holds };
-            for effect in effects {
-                match effect {
-                    // Saved while the lock is held: the next question must not overtake this one on its way to the
-                    // disk.
-                    Effect::Persist(pledge) => {
-                        let pledged = pledge.is_some();
-                        let saved = self.membership.pledge(pledge).await;
-                        saved.map_err(|e| Refused::Unavailable(e.to_string().into()))?;
-                        if pledged {
-                            self.consensus.prepare();
-                        }
-                    }
-                    Effect::Answer { granted, pledged_to } => {
-                        (answer.granted, answer.pledged_to) = (granted, pledged_to);
-                    }
-                    Effect::Ask { .. }
-                    | Effect::Enquire { .. }
-                    | Effect::Release { .. }
-                    | Effect::Found(_) => unreachable!("only a tick asks, releases or founds"),
+                Effect::Answer { granted, pledged_to } => {
+                    (answer.granted, answer.pledged_to) = (granted, pledged_to);
+                }
+                Effect::Ask { .. } | Effect::Enquire { .. } | Effect::Release { .. } | Effect::Found(_) => {
+                    unreachable!("only a tick asks, releases or founds")
                 }
             }
-            Ok(answer)
-        })
+        }
+        Ok(answer)
     }
 
     fn gossip_listener(&self) -> Arc<dyn GossipListener> {
@@ -393,39 +374,32 @@ impl PeerHandler for Handler {
         Ok((self.identity.node, time_for_others()))
     }
 
-    fn help(
-        &self,
-        cluster: ClusterId,
-        by: NodeId,
-        subject: NodeId,
-    ) -> BoxFuture<'_, Result<Opinion, Refused>> {
-        Box::pin(self.ask_loop(cluster, move |answer| Input::HelpAsked { by, subject, answer }))
+    async fn help(&self, cluster: ClusterId, by: NodeId, subject: NodeId) -> Result<Opinion, Refused> {
+        self.ask_loop(cluster, move |answer| Input::HelpAsked { by, subject, answer }).await
     }
 
-    fn report(
+    async fn report(
         &self,
         cluster: ClusterId,
         from: NodeId,
         sent: Option<SentReport>,
         account: Option<Account>,
-    ) -> BoxFuture<'_, Result<(), Refused>> {
-        Box::pin(async move {
-            self.check_cluster(cluster)?;
-            if sent.as_ref().is_some_and(|sent| sent.report.observer != from) {
-                return Err(Refused::No("an agent can only report its own findings".into()));
-            }
-            if let Some(account) = account {
-                self.queue_input(Input::Account(from, account)).await?;
-            }
-            match sent {
-                Some(sent) => self.queue_input(Input::Report(Box::new(sent))).await,
-                None => Ok(()),
-            }
-        })
+    ) -> Result<(), Refused> {
+        self.check_cluster(cluster)?;
+        if sent.as_ref().is_some_and(|sent| sent.report.observer != from) {
+            return Err(Refused::No("an agent can only report its own findings".into()));
+        }
+        if let Some(account) = account {
+            self.queue_input(Input::Account(from, account)).await?;
+        }
+        match sent {
+            Some(sent) => self.queue_input(Input::Report(Box::new(sent))).await,
+            None => Ok(()),
+        }
     }
 
-    fn poll(&self, cluster: ClusterId, by: NodeId, subject: NodeId) -> BoxFuture<'_, Result<bool, Refused>> {
-        Box::pin(self.ask_loop(cluster, move |answer| Input::Polled { by, subject, answer }))
+    async fn poll(&self, cluster: ClusterId, by: NodeId, subject: NodeId) -> Result<bool, Refused> {
+        self.ask_loop(cluster, move |answer| Input::Polled { by, subject, answer }).await
     }
 
     fn renew(&self, cluster: ClusterId, renewal: &Renewal) -> Result<RenewalAnswer, Refused> {
@@ -447,22 +421,20 @@ impl PeerHandler for Handler {
         Ok((self.identity.node, acknowledgements.promise(clock::raw(), epoch, at, config)))
     }
 
-    fn raft(
+    async fn raft(
         &self,
         cluster: ClusterId,
         from: NodeId,
         to: NodeId,
         kind: u32,
         payload: Vec<u8>,
-    ) -> BoxFuture<'_, Result<Vec<u8>, Refused>> {
-        Box::pin(async move {
-            self.check_recipient(to)?;
-            self.check_cluster_or_founding(cluster, from).await?;
-            let kind = kind_of(kind)
-                .ok_or_else(|| Refused::No(format!("unknown kind of raft message {kind}").into()))?;
-            let answer = self.consensus.handle(kind, &payload).await;
-            answer.map_err(|e| Refused::Unavailable(e.to_string().into()))
-        })
+    ) -> Result<Vec<u8>, Refused> {
+        self.check_recipient(to)?;
+        self.check_cluster_or_founding(cluster, from).await?;
+        let kind = kind_of(kind)
+            .ok_or_else(|| Refused::No(format!("unknown kind of raft message {kind}").into()))?;
+        let answer = self.consensus.handle(kind, &payload).await;
+        answer.map_err(|e| Refused::Unavailable(e.to_string().into()))
     }
 
     fn raft_stream_ended(&self) {
@@ -470,45 +442,37 @@ impl PeerHandler for Handler {
         let _full = self.inputs.try_send(Input::RaftStreamEnded);
     }
 
-    fn propose(
+    async fn propose(
         &self,
         sender: Sender,
         cluster: ClusterId,
         command: Vec<u8>,
         hops: u32,
-    ) -> BoxFuture<'_, Result<(LogId, Vec<u8>), Refused>> {
-        Box::pin(async move {
-            self.check_cluster(cluster)?;
-            self.check_proposal(&sender, &command)?;
-            self.proposer.write(command, hops).await.map_err(|error| match error {
-                ProposeError::NoLeader { .. } | ProposeError::Unreachable { .. } | ProposeError::Stopping => {
-                    Refused::Unavailable(error.to_text())
-                }
-                ProposeError::Overloaded { .. } => Refused::Busy(error.to_text()),
-                ProposeError::Timeout(_)
-                | ProposeError::TooLarge { .. }
-                | ProposeError::Refused { .. }
-                | ProposeError::Unwritable { .. } => Refused::No(error.to_text()),
-            })
+    ) -> Result<(LogId, Vec<u8>), Refused> {
+        self.check_cluster(cluster)?;
+        self.check_proposal(&sender, &command)?;
+        self.proposer.write(command, hops).await.map_err(|error| match error {
+            ProposeError::NoLeader { .. } | ProposeError::Unreachable { .. } | ProposeError::Stopping => {
+                Refused::Unavailable(error.to_text())
+            }
+            ProposeError::Overloaded { .. } => Refused::Busy(error.to_text()),
+            ProposeError::Timeout(_)
+            | ProposeError::TooLarge { .. }
+            | ProposeError::Refused { .. }
+            | ProposeError::Unwritable { .. } => Refused::No(error.to_text()),
         })
     }
 
-    fn read_index(
-        &self,
-        cluster: ClusterId,
-        known_report: u64,
-    ) -> BoxFuture<'_, Result<ReadIndexAnswer, Refused>> {
-        Box::pin(async move {
-            self.check_cluster(cluster)?;
-            let reads = &self.proposer.reads;
-            let index = reads.confirm_leader().await.map_err(|e| Refused::Unavailable(e.to_text()))?;
-            let report = reads.report();
-            // Without one, this agent was elected just now, and its event loop doesn't lead yet.
-            let report = report.ok_or_else(|| Refused::Unavailable("this agent doesn't lead yet".into()))?;
-            let report = (report.number != known_report).then_some(report);
-            let drill = self.drills.register().remaining(std::time::Instant::now());
-            Ok(ReadIndexAnswer { index, report, drill })
-        })
+    async fn read_index(&self, cluster: ClusterId, known_report: u64) -> Result<ReadIndexAnswer, Refused> {
+        self.check_cluster(cluster)?;
+        let reads = &self.proposer.reads;
+        let index = reads.confirm_leader().await.map_err(|e| Refused::Unavailable(e.to_text()))?;
+        let report = reads.report();
+        // Without one, this agent was elected just now, and its event loop doesn't lead yet.
+        let report = report.ok_or_else(|| Refused::Unavailable("this agent doesn't lead yet".into()))?;
+        let report = (report.number != known_report).then_some(report);
+        let drill = self.drills.register().remaining(std::time::Instant::now());
+        Ok(ReadIndexAnswer { index, report, drill })
     }
 
     fn follow(&self, cluster: ClusterId) -> Result<BoxStream<'static, FollowItem>, Refused> {
@@ -529,16 +493,10 @@ impl PeerHandler for Handler {
         Ok(())
     }
 
-    fn test_address(
-        &self,
-        cluster: ClusterId,
-        test: AddressTest,
-    ) -> BoxFuture<'_, Result<PacketsSent, Refused>> {
-        Box::pin(async move {
-            self.check_cluster(cluster)?;
-            let sent = reachability::send_for_owner(&self.replica.ledger, test).await;
-            sent.map_err(|error| Refused::No(error.to_string().into()))
-        })
+    async fn test_address(&self, cluster: ClusterId, test: AddressTest) -> Result<PacketsSent, Refused> {
+        self.check_cluster(cluster)?;
+        let sent = reachability::send_for_owner(&self.replica.ledger, test).await;
+        sent.map_err(|error| Refused::No(error.to_string().into()))
     }
 
     fn recording(&self, cluster: ClusterId, subject: NodeId) -> Result<Vec<Frame>, Refused> {
@@ -546,16 +504,14 @@ impl PeerHandler for Handler {
         Ok(self.recorder.frames_of(subject))
     }
 
-    fn observe(
+    async fn observe(
         &self,
         cluster: ClusterId,
         from: NodeId,
         observation: Observation,
-    ) -> BoxFuture<'_, Result<(), Refused>> {
-        Box::pin(async move {
-            self.check_cluster(cluster)?;
-            self.queue_input(Input::Observed(from, Box::new(observation))).await
-        })
+    ) -> Result<(), Refused> {
+        self.check_cluster(cluster)?;
+        self.queue_input(Input::Observed(from, Box::new(observation))).await
     }
 
     fn introduce(&self, cluster: ClusterId, from: NodeId, to: NodeId) -> Result<Introduction, Refused> {
@@ -564,18 +520,16 @@ impl PeerHandler for Handler {
         Ok(self.secret.introduce(from, self.identity.node))
     }
 
-    fn probe(
+    async fn probe(
         &self,
         cluster: ClusterId,
         address: String,
         within: Duration,
-    ) -> BoxFuture<'_, Result<Result<Duration, String>, Refused>> {
-        Box::pin(async move {
-            self.check_cluster(cluster)?;
-            let live = self.live.borrow().clone();
-            let tried = connect::connect_for_peer(&self.replica.ledger, &live, &address, within).await;
-            tried.map_err(|why| Refused::No(why.into()))
-        })
+    ) -> Result<Result<Duration, String>, Refused> {
+        self.check_cluster(cluster)?;
+        let live = self.live.borrow().clone();
+        let tried = connect::connect_for_peer(&self.replica.ledger, &live, &address, within).await;
+        tried.map_err(|why| Refused::No(why.into()))
     }
 
     fn confirm_drill(&self, cluster: ClusterId, drill: u64, action: DrillAction) -> Result<bool, Refused> {
@@ -591,45 +545,41 @@ impl PeerHandler for Handler {
         self.faults.begin(cluster, order)
     }
 
-    fn follow_recovery(
+    async fn follow_recovery(
         &self,
         cluster: ClusterId,
         from: NodeId,
         to: NodeId,
         step: RecoveryStep,
-    ) -> BoxFuture<'_, Result<FollowerState, Refused>> {
-        Box::pin(async move {
-            // Another node that has the address of a lost one now doesn't count as that one.
-            if to != self.identity.node {
-                return Err(Refused::Unavailable(
-                    format!("this is node {}, not {to}", self.identity.node).into(),
-                ));
-            }
-            self.check_cluster(cluster)?;
-            self.recovery.follow(from, step).await
-        })
+    ) -> Result<FollowerState, Refused> {
+        // Another node that has the address of a lost one now doesn't count as that one.
+        if to != self.identity.node {
+            return Err(Refused::Unavailable(
+                format!("this is node {}, not {to}", self.identity.node).into(),
+            ));
+        }
+        self.check_cluster(cluster)?;
+        self.recovery.follow(from, step).await
     }
 
-    fn leave(&self, sender: Sender, accept_loss: bool) -> BoxFuture<'_, Result<Vec<String>, Refused>> {
-        Box::pin(async move {
-            // First, as a node that has left can't write any more.
-            let name = &self.identity.name;
-            let summary = requests::LEAVE_ORDERED.with(&[&name]);
-            holdfast_access::audit::record(self.proposer.clone(), &sender, name, summary).await;
-            let (answer, answered) = oneshot::channel();
-            let queued = self.inputs.send(Input::Leave { answer, accept_loss }).await;
-            queued.map_err(|_| Refused::Unavailable("this agent is stopping".into()))?;
-            match tokio::time::timeout(LEAVE_TIMEOUT, answered).await {
-                Ok(Ok(done)) => done.map_err(|why| Refused::No(why.into())),
-                Ok(Err(_)) => Err(Refused::Unavailable("this agent is stopping".into())),
-                Err(_) => Err(Refused::Unavailable(
-                    format!(
-                        "what runs here hasn't ended within {} s; see `holdfast node show`",
-                        LEAVE_TIMEOUT.as_secs()
-                    )
-                    .into(),
-                )),
-            }
-        })
+    async fn leave(&self, sender: Sender, accept_loss: bool) -> Result<Vec<String>, Refused> {
+        // First, as a node that has left can't write any more.
+        let name = &self.identity.name;
+        let summary = requests::LEAVE_ORDERED.with(&[&name]);
+        holdfast_access::audit::record(self.proposer.clone(), &sender, name, summary).await;
+        let (answer, answered) = oneshot::channel();
+        let queued = self.inputs.send(Input::Leave { answer, accept_loss }).await;
+        queued.map_err(|_| Refused::Unavailable("this agent is stopping".into()))?;
+        match tokio::time::timeout(LEAVE_TIMEOUT, answered).await {
+            Ok(Ok(done)) => done.map_err(|why| Refused::No(why.into())),
+            Ok(Err(_)) => Err(Refused::Unavailable("this agent is stopping".into())),
+            Err(_) => Err(Refused::Unavailable(
+                format!(
+                    "what runs here hasn't ended within {} s; see `holdfast node show`",
+                    LEAVE_TIMEOUT.as_secs()
+                )
+                .into(),
+            )),
+        }
     }
 }

@@ -9,6 +9,7 @@ use holdfast_notify::{
         sms::{aliyun_sms, smpp_session::Session, tencent_sms, twilio},
         zabbix,
     },
+    channel_type::HttpSender as _,
     network::http::{self, Answer, Classifier},
 };
 use reqwest::header::{DATE, HeaderMap, HeaderValue, RETRY_AFTER};
@@ -20,21 +21,21 @@ pub const SMSC: Target = Target { name: "smsc", run: smsc, examples: sessions };
 const CLASSIFIERS: [Classifier; 17] = [
     http::classify,
     |answer| http::classify_api(answer, "an answer"),
-    alertmanager::classify,
+    alertmanager::Config::classify,
     aliyun_sms::classify,
-    dingtalk::classify,
-    discord::classify,
-    feishu::classify,
-    matrix::classify,
-    opsgenie::classify,
+    dingtalk::Config::classify,
+    discord::Config::classify,
+    feishu::Config::classify,
+    matrix::Config::classify,
+    opsgenie::Config::classify,
     opsgenie::classify_note,
-    pagerduty::classify,
-    slack::classify,
-    teams::classify,
-    telegram::classify,
+    pagerduty::Config::classify,
+    slack::Config::classify,
+    teams::Config::classify,
+    telegram::Config::classify,
     twilio::classify,
-    victorops::classify,
-    wecom::classify,
+    victorops::Config::classify,
+    wecom::Config::classify,
 ];
 const STATUSES: [u16; 8] = [200, 202, 301, 400, 407, 429, 500, 999];
 

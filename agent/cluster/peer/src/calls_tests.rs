@@ -18,7 +18,7 @@ use cluster_core::{
     ids::{BootId, LeaseEpoch, LogId},
     lease::{Renewal, RenewalAnswer, RenewalVerdict},
 };
-use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::BoxStream};
+use futures::{StreamExt as _, stream::BoxStream};
 use holdfast_guard::keeper::secret::Introduction;
 use holdfast_transport::client::Peers;
 use std::sync::Arc;
@@ -34,21 +34,22 @@ struct Answers {
     me: NodeId,
 }
 
+#[tonic::async_trait]
 impl PeerHandler for Answers {
     fn check_sender(&self, _: &Sender, _: NodeId) -> Result<(), Refused> {
         Ok(())
     }
-    fn enrol(&self, _: Sender, _: EnrolRequest) -> BoxFuture<'_, Result<Signed, Refused>> {
+    async fn enrol(&self, _: Sender, _: EnrolRequest) -> Result<Signed, Refused> {
         unreachable!("no test calls this")
     }
     fn setups(&self, _: ClusterId) -> Result<&crate::setups::Setups, Refused> {
         unreachable!("no test calls this")
     }
-    fn image(
+    async fn image(
         &self,
         _: ClusterId,
         _: crate::images::WantedImage,
-    ) -> BoxFuture<'_, Result<crate::images::Archive, Refused>> {
+    ) -> Result<crate::images::Archive, Refused> {
         unreachable!("no test calls this")
     }
     fn secret_keys(&self, _: ClusterId, _: NodeId) -> Result<String, Refused> {
@@ -61,10 +62,10 @@ impl PeerHandler for Answers {
     fn check_recipient(&self, to: NodeId) -> Result<(), Refused> {
         if to != self.me { Err(Refused::No(format!("this isn't {to}").into())) } else { Ok(()) }
     }
-    fn meet(&self, _: DiscoveryMessage) -> BoxFuture<'_, Result<DiscoveryMessage, Refused>> {
+    async fn meet(&self, _: DiscoveryMessage) -> Result<DiscoveryMessage, Refused> {
         unreachable!("no test calls this")
     }
-    fn pledge(&self, _: String, _: PledgeMessage) -> BoxFuture<'_, Result<PledgeAnswer, Refused>> {
+    async fn pledge(&self, _: String, _: PledgeMessage) -> Result<PledgeAnswer, Refused> {
         unreachable!("no test calls this")
     }
     fn gossip_listener(&self) -> Arc<dyn GossipListener> {
@@ -73,36 +74,36 @@ impl PeerHandler for Answers {
     fn share_connections(&self, _: ClusterId, _: crate::connections::ConnectionList) -> Result<(), Refused> {
         unreachable!("no test calls this")
     }
-    fn test_address(
+    async fn test_address(
         &self,
         _: ClusterId,
         _: crate::address_test::AddressTest,
-    ) -> BoxFuture<'_, Result<crate::address_test::PacketsSent, Refused>> {
+    ) -> Result<crate::address_test::PacketsSent, Refused> {
         unreachable!("no test calls this")
     }
     fn recording(&self, _: ClusterId, _: NodeId) -> Result<Vec<Frame>, Refused> {
         Ok(Vec::new())
     }
-    fn observe(&self, _: ClusterId, _: NodeId, _: Observation) -> BoxFuture<'_, Result<(), Refused>> {
-        async { Ok(()) }.boxed()
+    async fn observe(&self, _: ClusterId, _: NodeId, _: Observation) -> Result<(), Refused> {
+        Ok(())
     }
     fn ping(&self, _: ClusterId) -> Result<(NodeId, Option<WallTime>), Refused> {
         Ok((self.me, Some(WallTime(1))))
     }
-    fn help(&self, _: ClusterId, _: NodeId, _: NodeId) -> BoxFuture<'_, Result<Opinion, Refused>> {
-        async { Ok(Opinion { keeper: None, dial: None, hears: true }) }.boxed()
+    async fn help(&self, _: ClusterId, _: NodeId, _: NodeId) -> Result<Opinion, Refused> {
+        Ok(Opinion { keeper: None, dial: None, hears: true })
     }
-    fn report(
+    async fn report(
         &self,
         _: ClusterId,
         _: NodeId,
         _: Option<SentReport>,
         _: Option<Account>,
-    ) -> BoxFuture<'_, Result<(), Refused>> {
-        async { Ok(()) }.boxed()
+    ) -> Result<(), Refused> {
+        Ok(())
     }
-    fn poll(&self, _: ClusterId, _: NodeId, _: NodeId) -> BoxFuture<'_, Result<bool, Refused>> {
-        async { Ok(false) }.boxed()
+    async fn poll(&self, _: ClusterId, _: NodeId, _: NodeId) -> Result<bool, Refused> {
+        Ok(false)
     }
     fn renew(&self, _: ClusterId, renewal: &Renewal) -> Result<RenewalAnswer, Refused> {
         let Renewal { session, nonce, .. } = *renewal;
@@ -117,27 +118,20 @@ impl PeerHandler for Answers {
     ) -> Result<(NodeId, Option<Duration>), Refused> {
         Ok((self.me, Some(Duration::ZERO)))
     }
-    fn raft(
-        &self,
-        _: ClusterId,
-        _: NodeId,
-        _: NodeId,
-        _: u32,
-        _: Vec<u8>,
-    ) -> BoxFuture<'_, Result<Vec<u8>, Refused>> {
+    async fn raft(&self, _: ClusterId, _: NodeId, _: NodeId, _: u32, _: Vec<u8>) -> Result<Vec<u8>, Refused> {
         unreachable!("no test calls this")
     }
     fn raft_stream_ended(&self) {}
-    fn propose(
+    async fn propose(
         &self,
         _: Sender,
         _: ClusterId,
         _: Vec<u8>,
         _: u32,
-    ) -> BoxFuture<'_, Result<(LogId, Vec<u8>), Refused>> {
+    ) -> Result<(LogId, Vec<u8>), Refused> {
         unreachable!("no test calls this")
     }
-    fn read_index(&self, _: ClusterId, _: u64) -> BoxFuture<'_, Result<ReadIndexAnswer, Refused>> {
+    async fn read_index(&self, _: ClusterId, _: u64) -> Result<ReadIndexAnswer, Refused> {
         unreachable!("no test calls this")
     }
     fn follow(&self, _: ClusterId) -> Result<BoxStream<'static, FollowItem>, Refused> {
@@ -146,12 +140,7 @@ impl PeerHandler for Answers {
     fn introduce(&self, _: ClusterId, _: NodeId, _: NodeId) -> Result<Introduction, Refused> {
         unreachable!("no test calls this")
     }
-    fn probe(
-        &self,
-        _: ClusterId,
-        _: String,
-        _: Duration,
-    ) -> BoxFuture<'_, Result<Result<Duration, String>, Refused>> {
+    async fn probe(&self, _: ClusterId, _: String, _: Duration) -> Result<Result<Duration, String>, Refused> {
         unreachable!("no test calls this")
     }
     fn confirm_drill(&self, _: ClusterId, _: u64, _: DrillAction) -> Result<bool, Refused> {
@@ -160,16 +149,16 @@ impl PeerHandler for Answers {
     fn begin_fault(&self, _: ClusterId, _: FaultOrder) -> Result<(), Refused> {
         unreachable!("no test calls this")
     }
-    fn follow_recovery(
+    async fn follow_recovery(
         &self,
         _: ClusterId,
         _: NodeId,
         _: NodeId,
         _: RecoveryStep,
-    ) -> BoxFuture<'_, Result<FollowerState, Refused>> {
+    ) -> Result<FollowerState, Refused> {
         unreachable!("no test calls this")
     }
-    fn leave(&self, _: Sender, _: bool) -> BoxFuture<'_, Result<Vec<String>, Refused>> {
+    async fn leave(&self, _: Sender, _: bool) -> Result<Vec<String>, Refused> {
         unreachable!("no test calls this")
     }
 }

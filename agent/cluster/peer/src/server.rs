@@ -30,7 +30,7 @@ use cluster_core::{
     membership::Opinion,
     time::WallTime,
 };
-use futures::{Stream, StreamExt as _, future::BoxFuture, stream::BoxStream};
+use futures::{Stream, StreamExt as _, stream::BoxStream};
 use holdfast_common::limits::MESSAGE_BYTES;
 use holdfast_guard::keeper::secret::Introduction;
 use holdfast_proto::{internal as pb, internal::peer_service_server::PeerServiceServer};
@@ -65,49 +65,41 @@ pub const FOLLOW_METHOD: &str = "/holdfast.internal.v1.PeerService/Follow";
 const OUTBOX: usize = 16;
 
 /// Handles the requests. Methods with a cluster id refuse the requests of other clusters.
+#[tonic::async_trait]
 pub trait PeerHandler: Send + Sync + 'static {
     /// Refuses a request of a sender that can't speak for this node.
     fn check_sender(&self, sender: &Sender, node: NodeId) -> Result<(), Refused>;
     /// Has a certificate signed.
-    fn enrol(&self, sender: Sender, request: EnrolRequest) -> BoxFuture<'_, Result<Signed, Refused>>;
+    async fn enrol(&self, sender: Sender, request: EnrolRequest) -> Result<Signed, Refused>;
     /// The private key of the cluster's authority and its certificate, in PEM, for the node `from`.
     fn authority_key(&self, cluster: ClusterId, from: NodeId) -> Result<String, Refused>;
     /// The setups of the services that run here.
     fn setups(&self, cluster: ClusterId) -> Result<&Setups, Refused>;
     /// The archive of an image that a workload has recorded.
-    fn image(&self, cluster: ClusterId, wanted: WantedImage) -> BoxFuture<'_, Result<Archive, Refused>>;
+    async fn image(&self, cluster: ClusterId, wanted: WantedImage) -> Result<Archive, Refused>;
     /// The keys for secrets, for the member `from`.
     fn secret_keys(&self, cluster: ClusterId, from: NodeId) -> Result<String, Refused>;
     /// Refuses a request for another node, which may have had this agent's address before.
     fn check_recipient(&self, to: NodeId) -> Result<(), Refused>;
-    fn meet(&self, meeting: DiscoveryMessage) -> BoxFuture<'_, Result<DiscoveryMessage, Refused>>;
+    async fn meet(&self, meeting: DiscoveryMessage) -> Result<DiscoveryMessage, Refused>;
     /// Returns once the change is durable.
-    fn pledge(
-        &self,
-        cluster_name: String,
-        word: PledgeMessage,
-    ) -> BoxFuture<'_, Result<PledgeAnswer, Refused>>;
+    async fn pledge(&self, cluster_name: String, word: PledgeMessage) -> Result<PledgeAnswer, Refused>;
     /// The handler of the gossip streams.
     fn gossip_listener(&self) -> Arc<dyn GossipListener>;
     /// Returns this node's id, and cluster time if this agent knows it. Fails if the agent's main loop is stalled.
     fn ping(&self, cluster: ClusterId) -> Result<(NodeId, Option<WallTime>), Refused>;
     /// Tries to reach `subject`, which `by` can't reach.
-    fn help(
-        &self,
-        cluster: ClusterId,
-        by: NodeId,
-        subject: NodeId,
-    ) -> BoxFuture<'_, Result<Opinion, Refused>>;
+    async fn help(&self, cluster: ClusterId, by: NodeId, subject: NodeId) -> Result<Opinion, Refused>;
     /// Handles a failure report to this voter, and another voter's lease acknowledgements.
-    fn report(
+    async fn report(
         &self,
         cluster: ClusterId,
         from: NodeId,
         sent: Option<SentReport>,
         account: Option<Account>,
-    ) -> BoxFuture<'_, Result<(), Refused>>;
+    ) -> Result<(), Refused>;
     /// Whether this agent gets heartbeats from `subject`. `by` is the leader.
-    fn poll(&self, cluster: ClusterId, by: NodeId, subject: NodeId) -> BoxFuture<'_, Result<bool, Refused>>;
+    async fn poll(&self, cluster: ClusterId, by: NodeId, subject: NodeId) -> Result<bool, Refused>;
     fn renew(&self, cluster: ClusterId, renewal: &Renewal) -> Result<RenewalAnswer, Refused>;
     fn promise(
         &self,
@@ -116,69 +108,61 @@ pub trait PeerHandler: Send + Sync + 'static {
         at: LogId,
         config: LogId,
     ) -> Result<(NodeId, Option<Duration>), Refused>;
-    fn raft(
+    async fn raft(
         &self,
         cluster: ClusterId,
         from: NodeId,
         to: NodeId,
         kind: u32,
         payload: Vec<u8>,
-    ) -> BoxFuture<'_, Result<Vec<u8>, Refused>>;
+    ) -> Result<Vec<u8>, Refused>;
     /// Called when a leader's Raft stream to this voter has ended, for whatever reason.
     fn raft_stream_ended(&self);
     /// Confirms that this agent leads. `known_report`: the number of the report that the caller has.
-    fn read_index(
-        &self,
-        cluster: ClusterId,
-        known_report: u64,
-    ) -> BoxFuture<'_, Result<ReadIndexAnswer, Refused>>;
-    fn propose(
+    async fn read_index(&self, cluster: ClusterId, known_report: u64) -> Result<ReadIndexAnswer, Refused>;
+    async fn propose(
         &self,
         sender: Sender,
         cluster: ClusterId,
         command: Vec<u8>,
         hops: u32,
-    ) -> BoxFuture<'_, Result<(LogId, Vec<u8>), Refused>>;
+    ) -> Result<(LogId, Vec<u8>), Refused>;
     fn follow(&self, cluster: ClusterId) -> Result<BoxStream<'static, FollowItem>, Refused>;
     /// Takes the connections at a workload's address.
     fn share_connections(&self, cluster: ClusterId, list: ConnectionList) -> Result<(), Refused>;
     /// Sends test packets to a workload's address.
-    fn test_address(
-        &self,
-        cluster: ClusterId,
-        test: AddressTest,
-    ) -> BoxFuture<'_, Result<PacketsSent, Refused>>;
+    async fn test_address(&self, cluster: ClusterId, test: AddressTest) -> Result<PacketsSent, Refused>;
     /// What this agent has recorded of the node.
     fn recording(&self, cluster: ClusterId, subject: NodeId) -> Result<Vec<Frame>, Refused>;
     /// Takes what the node `from` finds out about itself. Only the leader uses it.
-    fn observe(
+    async fn observe(
         &self,
         cluster: ClusterId,
         from: NodeId,
         observation: Observation,
-    ) -> BoxFuture<'_, Result<(), Refused>>;
+    ) -> Result<(), Refused>;
     /// Returns the key that `from` uses to communicate with the keeper of node `to`, which must be this node.
     fn introduce(&self, cluster: ClusterId, from: NodeId, to: NodeId) -> Result<Introduction, Refused>;
-    fn leave(&self, sender: Sender, accept_loss: bool) -> BoxFuture<'_, Result<Vec<String>, Refused>>;
+    async fn leave(&self, sender: Sender, accept_loss: bool) -> Result<Vec<String>, Refused>;
     /// Tries a connection. Returns how long it took, or why there is none.
-    fn probe(
+    async fn probe(
         &self,
         cluster: ClusterId,
         address: String,
         within: Duration,
-    ) -> BoxFuture<'_, Result<Result<Duration, String>, Refused>>;
+    ) -> Result<Result<Duration, String>, Refused>;
     /// Returns whether the drill is under way, as this voter knows it.
     fn confirm_drill(&self, cluster: ClusterId, drill: u64, action: DrillAction) -> Result<bool, Refused>;
     /// Begins this node's part in a drill.
     fn begin_fault(&self, cluster: ClusterId, order: FaultOrder) -> Result<(), Refused>;
     /// Takes a step of the recovery of the cluster by the node `from`. `to` must be this node.
-    fn follow_recovery(
+    async fn follow_recovery(
         &self,
         cluster: ClusterId,
         from: NodeId,
         to: NodeId,
         step: RecoveryStep,
-    ) -> BoxFuture<'_, Result<FollowerState, Refused>>;
+    ) -> Result<FollowerState, Refused>;
 }
 
 /// Creates the gRPC service.

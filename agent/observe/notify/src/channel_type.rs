@@ -191,11 +191,16 @@ pub trait HttpSender: Debug + Send + Sync {
     /// The channel's secret can't be used.
     fn request(&self, message: &Message, now: WallTime) -> Result<Request, SendError>;
 
-    /// Interprets the answer to `message`.
+    /// Interprets an answer.
     ///
     /// # Errors
     /// The receiver refused the message.
-    fn classify(&self, message: &Message, answer: &Answer) -> Result<String, SendError>;
+    fn classify(answer: &Answer) -> Result<String, SendError>;
+
+    /// For a receiver whose answers depend on the kind of message.
+    fn classifier(_message: &Message) -> fn(&Answer) -> Result<String, SendError> {
+        Self::classify
+    }
 
     /// The body that `alert preview` shows. The secrets are hidden there.
     ///
@@ -247,7 +252,7 @@ impl<T: HttpSender> Sender for T {
                 return Ok(result.to_owned());
             }
             let request = self.request(message, now)?.through(proxy).within(within);
-            http::exchange(&request, self.ca(), |answer| self.classify(message, answer)).await
+            http::exchange(&request, self.ca(), Self::classifier(message)).await
         }
         .boxed()
     }

@@ -87,7 +87,7 @@ pub async fn definition(unit: &str) -> Result<Definition, SystemdError> {
     let mut general = manager.unit_properties(&object).await?;
     let requirements = Requirements::of(&manager, &object).await?;
     let mut service = manager.service_properties(&object).await?;
-    let mounts = Mounts::of(&manager, &object).await?;
+    let mounts = Mounts::read(&mut service)?;
     let mut definition = Definition {
         name: general.get("Id")?,
         after: general.get("After")?,

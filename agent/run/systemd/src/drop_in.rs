@@ -81,7 +81,7 @@ pub(crate) async fn take_over_through(manager: &Manager, unit: &str) -> Result<(
         manager.reload().await?;
     }
     let success = manager.success_status(&loaded).await?;
-    let mounts = Mounts::of(manager, &loaded).await?;
+    let mounts = Mounts::read(&mut manager.service_properties(&loaded).await?)?;
     // Also for a unit that is refused below: the drop-in still keeps it from most starts.
     if write_for(unit, success.refusal_code().unwrap_or(refusal::USUAL_CODE), &mounts)?
         // Another process may have written it just now.

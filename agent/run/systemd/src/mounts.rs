@@ -1,8 +1,7 @@
 //! The root directory and the mounts that systemd gives a service.
 
-use crate::manager::{Manager, Properties, SystemdError};
+use crate::manager::{Properties, SystemdError};
 use std::path::PathBuf;
-use zbus::OwnedObjectPath;
 
 /// A bind mount: source, destination, whether the source may be missing, and flags.
 type BindProperty = (String, String, bool, u64);
@@ -43,8 +42,7 @@ pub(crate) struct Mounts {
 }
 
 impl Mounts {
-    pub(crate) async fn of(manager: &Manager, unit: &OwnedObjectPath) -> Result<Self, SystemdError> {
-        let mut service = manager.service_properties(unit).await?;
+    pub(crate) fn read(service: &mut Properties) -> Result<Self, SystemdError> {
         let directory: String = service.get("RootDirectory")?;
         let root = if !service.get::<String>("RootImage")?.is_empty() {
             Root::Image
@@ -53,8 +51,8 @@ impl Mounts {
         } else {
             Root::Directory(directory.into())
         };
-        let mut all_binds = binds(&mut service, "BindPaths", true)?;
-        all_binds.extend(binds(&mut service, "BindReadOnlyPaths", false)?);
+        let mut all_binds = binds(service, "BindPaths", true)?;
+        all_binds.extend(binds(service, "BindReadOnlyPaths", false)?);
         let temporary: Vec<(String, String)> = service.get("TemporaryFileSystem")?;
         // Versions before 247 don't have this setting.
         let images: Vec<ImageProperty> = service.get("MountImages").unwrap_or_default();

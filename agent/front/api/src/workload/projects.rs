@@ -96,33 +96,19 @@ async fn examine_here(
     api: &Api,
     request: v1::ExamineProjectRequest,
 ) -> Result<v1::ExamineProjectResponse, Status> {
-    let v1::ExamineProjectRequest {
-        workload,
-        file,
-        project,
-        images,
-        paths,
-        volumes,
-        networks,
-        surveyed,
-        originals,
-        ..
-    } = request;
-    let images =
-        Vec::<PinnedImage>::from_wire(&images).map_err(|why| errors::invalid("INVALID", why.to_string()))?;
-    let found = project::examine(Question {
-        workload,
-        file,
-        project,
-        images,
-        paths,
-        volumes,
-        networks,
-        surveyed,
-        originals,
-    })
-    .await;
-    let found = found.map_err(|error| engine_failed(api, &error))?;
+    let images = Vec::<PinnedImage>::from_wire(&request.images);
+    let question = Question {
+        workload: request.workload,
+        file: request.file,
+        project: request.project,
+        images: images.map_err(|why| errors::invalid("INVALID", why.to_string()))?,
+        paths: request.paths,
+        volumes: request.volumes,
+        networks: request.networks,
+        surveyed: request.surveyed,
+        originals: request.originals,
+    };
+    let found = project::examine(question).await.map_err(|error| engine_failed(api, &error))?;
     let images = found.images.into_iter();
     let images = images.map(|(image, problem)| v1::ExaminedImage {
         image: image.to_wire(),

@@ -4,7 +4,7 @@
 use super::{data, login::see_other, page, visitor::Visitor};
 use crate::{Agent, site::is_same_site};
 use axum::{
-    extract::{Form, FromRequest as _, Path, Request, State},
+    extract::{Form, FromRequest, Path, Request, State},
     http::{StatusCode, Uri},
     response::Response,
 };
@@ -18,14 +18,16 @@ use std::collections::BTreeMap;
 type Fields = BTreeMap<String, String>;
 
 /// Somebody who has logged in and sent a form of this dashboard.
-struct Order {
+pub struct Order {
     visitor: Visitor,
     client: Client,
     fields: Fields,
 }
 
-impl Order {
-    async fn read(agent: &Agent, request: Request) -> Result<Self, Response> {
+impl FromRequest<Agent> for Order {
+    type Rejection = Response;
+
+    async fn from_request(request: Request, agent: &Agent) -> Result<Self, Response> {
         let (parts, body) = request.into_parts();
         let visitor = Visitor::identify(agent, &parts);
         if let Some(refused) = visitor.refuse_connection(agent, &parts) {
@@ -48,7 +50,9 @@ impl Order {
         let client = Client::person(&agent.backend, &session.person, visitor.address.as_deref());
         Ok(Self { visitor, client, fields })
     }
+}
 
+impl Order {
     fn field(&self, name: &str) -> &str {
         self.fields.get(name).map_or("", |text| text.trim())
     }
@@ -89,20 +93,12 @@ pub async fn back(uri: Uri) -> Response {
     see_other(&pages::form_page(uri.path(), &Fields::new()), None)
 }
 
-pub async fn acknowledge(State(agent): State<Agent>, Path(id): Path<u64>, request: Request) -> Response {
-    let order = match Order::read(&agent, request).await {
-        Ok(order) => order,
-        Err(refused) => return refused,
-    };
+pub async fn acknowledge(State(agent): State<Agent>, Path(id): Path<u64>, order: Order) -> Response {
     let result = in_time(order.client.acknowledge(id)).await;
     order.done(&agent, result, &Done::Acknowledged, &id.to_string(), &format!("/failures/{id}"))
 }
 
-pub async fn unacknowledge(State(agent): State<Agent>, Path(id): Path<u64>, request: Request) -> Response {
-    let order = match Order::read(&agent, request).await {
-        Ok(order) => order,
-        Err(refused) => return refused,
-    };
+pub async fn unacknowledge(State(agent): State<Agent>, Path(id): Path<u64>, order: Order) -> Response {
     let result = in_time(order.client.unacknowledge(id)).await;
     order.done(&agent, result, &Done::Unacknowledged, &id.to_string(), &format!("/failures/{id}"))
 }
@@ -110,12 +106,8 @@ pub async fn unacknowledge(State(agent): State<Agent>, Path(id): Path<u64>, requ
 pub async fn node(
     State(agent): State<Agent>,
     Path((name, action)): Path<(String, String)>,
-    request: Request,
+    order: Order,
 ) -> Response {
-    let order = match Order::read(&agent, request).await {
-        Ok(order) => order,
-        Err(refused) => return refused,
-    };
     let (result, done) = match action.as_str() {
         "drain" => {
             let stopping = data::stopped_by_drain(&agent.backend, &name);
@@ -130,12 +122,8 @@ pub async fn node(
 pub async fn workload(
     State(agent): State<Agent>,
     Path((name, action)): Path<(String, String)>,
-    request: Request,
+    order: Order,
 ) -> Response {
-    let order = match Order::read(&agent, request).await {
-        Ok(order) => order,
-        Err(refused) => return refused,
-    };
     let client = &order.client;
     let (result, done) = match action.as_str() {
         "start" => (in_time(client.start(&name)).await, Done::Started),
@@ -152,11 +140,7 @@ pub async fn workload(
     order.done(&agent, result, &done, &name, &format!("/workloads/{name}"))
 }
 
-pub async fn add_silence(State(agent): State<Agent>, request: Request) -> Response {
-    let order = match Order::read(&agent, request).await {
-        Ok(order) => order,
-        Err(refused) => return refused,
-    };
+pub async fn add_silence(State(agent): State<Agent>, order: Order) -> Response {
     let (conditions, lasts, comment) =
         (order.field("matchers"), order.field("lasts"), order.field("comment"));
     let result = match silence(conditions, lasts) {
@@ -189,11 +173,7 @@ fn silence(conditions: &str, lasts: &str) -> Result<(Vec<cluster_core::ledger::M
     Ok((found, milliseconds(lasts).map_err(|why| why.to_text())?))
 }
 
-pub async fn end_silence(State(agent): State<Agent>, Path(id): Path<String>, request: Request) -> Response {
-    let order = match Order::read(&agent, request).await {
-        Ok(order) => order,
-        Err(refused) => return refused,
-    };
+pub async fn end_silence(State(agent): State<Agent>, Path(id): Path<String>, order: Order) -> Response {
     let result = in_time(order.client.end_silence(&id)).await;
     order.done(&agent, result, &Done::SilenceEnded, "", "/silences")
 }

@@ -75,29 +75,20 @@ impl HttpSender for Config {
     }
 
     fn request(&self, message: &Message, now: WallTime) -> Result<Request, SendError> {
-        Ok(request(self, message, now))
+        let alerts: Vec<Value> = message.notices.iter().map(|notice| alert(notice, now)).collect();
+        let url =
+            format!("{}/api/v2/alerts", self.url.trim_end_matches('/').trim_end_matches("/api/v2/alerts"));
+        let request = Request::json(url, json!(alerts));
+        let (Some(user), Some(password)) = (&self.username, &self.password) else { return Ok(request) };
+        Ok(request.header("authorization", sign::basic(user, password.expose())).hiding(password.expose()))
     }
 
-    fn classify(&self, _message: &Message, answer: &Answer) -> Result<String, SendError> {
-        classify(answer)
+    /// # Errors
+    /// The status isn't 2xx, or the answer is an HTML page. Most 4xx are permanent errors, since a retry sends the same
+    /// body.
+    fn classify(answer: &Answer) -> Result<String, SendError> {
+        http::classify_api(answer, "Alertmanager's answer")
     }
-}
-
-#[must_use]
-pub fn request(config: &Config, message: &Message, now: WallTime) -> Request {
-    let alerts: Vec<Value> = message.notices.iter().map(|notice| alert(notice, now)).collect();
-    let url =
-        format!("{}/api/v2/alerts", config.url.trim_end_matches('/').trim_end_matches("/api/v2/alerts"));
-    let request = Request::json(url, json!(alerts));
-    let (Some(user), Some(password)) = (&config.username, &config.password) else { return request };
-    request.header("authorization", sign::basic(user, password.expose())).hiding(password.expose())
-}
-
-/// # Errors
-/// The status isn't 2xx, or the answer is an HTML page. Most 4xx are permanent errors, since a retry sends the same
-/// body.
-pub fn classify(answer: &Answer) -> Result<String, SendError> {
-    http::classify_api(answer, "Alertmanager's answer")
 }
 
 fn alert(notice: &Notice, now: WallTime) -> Value {

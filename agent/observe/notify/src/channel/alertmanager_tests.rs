@@ -21,7 +21,7 @@ fn config(url: &str) -> Config {
 }
 
 fn alerts(message: &Message) -> Vec<Value> {
-    serde_json::from_str(&request(&config("http://x"), message, NOW).body).unwrap()
+    serde_json::from_str(&config("http://x").request(message, NOW).unwrap().body).unwrap()
 }
 
 /// Answers as Alertmanager 0.25.0 does.
@@ -116,7 +116,7 @@ async fn any_label_and_clock_is_accepted() {
 
 #[test]
 fn answers_are_classified() {
-    assert!(classify(&answer(200, &[], "")).is_ok());
-    assert!(!classify(&answer(400, &[], r#""invalid label set""#)).unwrap_err().retry);
-    assert!(classify(&answer(503, &[], "")).unwrap_err().retry);
+    assert!(Config::classify(&answer(200, &[], "")).is_ok());
+    assert!(!Config::classify(&answer(400, &[], r#""invalid label set""#)).unwrap_err().retry);
+    assert!(Config::classify(&answer(503, &[], "")).unwrap_err().retry);
 }

@@ -2,6 +2,7 @@
 
 use super::{chat::slack, sms::twilio, *};
 use crate::{
+    channel_type::HttpSender as _,
     channel_type::Sender,
     message::{Message, tests::notice},
     preview::tests::channel,
@@ -227,7 +228,9 @@ fn text_arrives_as_text_in_every_channel() {
 fn mattermost_gets_markdown() {
     let notice = Notice { description: "Remove /srv/*/cache/*".to_owned(), ..notice(1) };
     let url = SecretValue::new("https://chat.example.org/hooks/abcdefghijklmnopqrstuvwx12");
-    let request = slack::request(&slack::Config { url }, &crate::message::tests::message(vec![notice]));
+    let request = slack::Config { url }
+        .request(&crate::message::tests::message(vec![notice]), cluster_core::time::WallTime(0))
+        .unwrap();
     let body: Value = serde_json::from_str(&request.body).unwrap();
     let text = markdown(body["attachments"][0]["text"].as_str().unwrap());
     assert!(text.starts_with("Remove /srv/*/cache/*"), "{text}");

@@ -1,6 +1,6 @@
 //! The channel types, one file each: settings, requests, and the meaning of the receiver's answers.
 //!
-//! A new type is a file with a `TYPE`, and a line in `TYPES`. Most types over HTTP have two pure functions. `request`
+//! A new type is a file with a `TYPE`, and a line in `TYPES`. Most types over HTTP implement `HttpSender`. Its `request`
 //! builds the request from settings whose secrets are already read, with time and randomness as arguments. `classify`
 //! interprets the answer. `words` renders the texts, and `http` sends the requests.
 

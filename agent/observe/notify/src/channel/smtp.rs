@@ -120,7 +120,7 @@ impl Sender for Config {
     }
 
     fn deliver<'a>(&'a self, attempt: Attempt<'a>) -> BoxFuture<'a, Result<String, SendError>> {
-        deliver(self, attempt.message, attempt.now, attempt.within).boxed()
+        deliver(self, attempt).boxed()
     }
 
     fn preview_body(&self, _message: &Message, _now: WallTime) -> Result<Option<String>, SendError> {
@@ -197,12 +197,8 @@ impl Config {
 
 /// # Errors
 /// The server can't be reached, or it refuses the sender, a recipient or the mail.
-pub async fn deliver(
-    config: &Config,
-    message: &Message,
-    now: WallTime,
-    within: Duration,
-) -> Result<String, SendError> {
+async fn deliver(config: &Config, attempt: Attempt<'_>) -> Result<String, SendError> {
+    let Attempt { message, now, within, .. } = attempt;
     let until = Instant::now() + within.saturating_sub(SPARE);
     config.check().map_err(SendError::permanent)?;
     let mail = mail::build(&config.from, &config.to, message, now).map_err(SendError::permanent)?;

@@ -59,11 +59,13 @@ impl HttpSender for Config {
         self.ca.as_deref()
     }
 
+    /// # Errors
+    /// The channel's secret can't be used.
     fn request(&self, message: &Message, now: WallTime) -> Result<Request, SendError> {
-        request(self, message, now)
+        post(self, &message.id, body::to_json(message), now)
     }
 
-    fn classify(&self, _message: &Message, answer: &Answer) -> Result<String, SendError> {
+    fn classify(answer: &Answer) -> Result<String, SendError> {
         http::classify(answer)
     }
 
@@ -104,12 +106,6 @@ fn check_headers(setting: &Setting) -> Result<(), AnyError> {
             Err(format_err!("\"{}\" can't be a header; names are like X-Team", name.escape_debug()))
         }
     }
-}
-
-/// # Errors
-/// The channel's secret can't be used.
-pub fn request(config: &Config, message: &Message, now: WallTime) -> Result<Request, SendError> {
-    post(config, &message.id, body::to_json(message), now)
 }
 
 fn post(config: &Config, message_id: &str, body: String, now: WallTime) -> Result<Request, SendError> {

@@ -71,59 +71,50 @@ impl HttpSender for Config {
     }
 
     fn request(&self, message: &Message, now: WallTime) -> Result<Request, SendError> {
-        Ok(request(self, message, now))
+        let mut url = self.url.expose().to_owned();
+        if let Some(secret) = &self.secret {
+            let before = if url.contains('?') { '&' } else { '?' };
+            let sign = sign::percent_encode(&signature(secret.expose(), now.0));
+            url.push_str(&format!("{before}timestamp={}&sign={sign}", now.0));
+        }
+        // DingTalk notifies people only if the text mentions them, too.
+        let mut calls: String = self.at_mobiles.iter().map(|mobile| format!(" @{mobile}")).collect();
+        if !calls.is_empty() {
+            calls.insert_str(0, "\n\n");
+        }
+        let body = text::fit(&message.words.markdown, BODY_BYTES, |text| {
+            json!({
+                "msgtype": "markdown",
+                "markdown": {"title": text::plain(&message.words.title), "text": format!("{text}{calls}")},
+                "at": {"atMobiles": self.at_mobiles, "atUserIds": [], "isAtAll": self.at_all},
+            })
+        });
+        Ok(Request::json(url, body))
     }
 
-    fn classify(&self, _message: &Message, answer: &Answer) -> Result<String, SendError> {
-        classify(answer)
-    }
-}
-
-#[must_use]
-pub fn request(config: &Config, message: &Message, now: WallTime) -> Request {
-    let mut url = config.url.expose().to_owned();
-    if let Some(secret) = &config.secret {
-        let before = if url.contains('?') { '&' } else { '?' };
-        let sign = sign::percent_encode(&signature(secret.expose(), now.0));
-        url.push_str(&format!("{before}timestamp={}&sign={sign}", now.0));
-    }
-    // DingTalk notifies people only if the text mentions them, too.
-    let mut calls: String = config.at_mobiles.iter().map(|mobile| format!(" @{mobile}")).collect();
-    if !calls.is_empty() {
-        calls.insert_str(0, "\n\n");
-    }
-    let body = text::fit(&message.words.markdown, BODY_BYTES, |text| {
-        json!({
-            "msgtype": "markdown",
-            "markdown": {"title": text::plain(&message.words.title), "text": format!("{text}{calls}")},
-            "at": {"atMobiles": config.at_mobiles, "atUserIds": [], "isAtAll": config.at_all},
-        })
-    });
-    Request::json(url, body)
-}
-
-/// # Errors
-/// DingTalk refused the message. It answers with HTTP 200 and an `errcode` then.
-pub fn classify(answer: &Answer) -> Result<String, SendError> {
-    let text = delivery::ANSWERED.with(&[&answer.words()]);
-    let body = answer.json();
-    let code = body.as_ref().ok().and_then(|body| body["errcode"].as_i64());
-    let says_too_fast = body.as_ref().is_ok_and(|body| http::says_too_fast(&body["errmsg"].to_string()));
-    if code != Some(0) && (code.is_some_and(|code| TOO_FAST.contains(&code)) || says_too_fast) {
-        return Err(SendError::wait(text, PUNISHED));
-    }
-    if code.is_some_and(|code| CROWDED.iter().any(|codes| codes.contains(&code))) {
-        return Err(SendError::wait(text, CROWDED_FOR));
-    }
-    http::classify(answer)?;
-    let body = body?;
-    match code {
-        Some(0) => Ok(answer.words()),
-        Some(BUSY) => Err(SendError::temporary(text)),
-        Some(FORBIDDEN) => Err(SendError::permanent(delivery::CHECK_ROBOT.with(&[&text]))),
-        // The gateway reports too many messages in this form.
-        _ if body["punish"] != Value::Null => Err(SendError::wait(text, PUNISHED)),
-        _ => Err(SendError::permanent(text)),
+    /// # Errors
+    /// DingTalk refused the message. It answers with HTTP 200 and an `errcode` then.
+    fn classify(answer: &Answer) -> Result<String, SendError> {
+        let text = delivery::ANSWERED.with(&[&answer.words()]);
+        let body = answer.json();
+        let code = body.as_ref().ok().and_then(|body| body["errcode"].as_i64());
+        let says_too_fast = body.as_ref().is_ok_and(|body| http::says_too_fast(&body["errmsg"].to_string()));
+        if code != Some(0) && (code.is_some_and(|code| TOO_FAST.contains(&code)) || says_too_fast) {
+            return Err(SendError::wait(text, PUNISHED));
+        }
+        if code.is_some_and(|code| CROWDED.iter().any(|codes| codes.contains(&code))) {
+            return Err(SendError::wait(text, CROWDED_FOR));
+        }
+        http::classify(answer)?;
+        let body = body?;
+        match code {
+            Some(0) => Ok(answer.words()),
+            Some(BUSY) => Err(SendError::temporary(text)),
+            Some(FORBIDDEN) => Err(SendError::permanent(delivery::CHECK_ROBOT.with(&[&text]))),
+            // The gateway reports too many messages in this form.
+            _ if body["punish"] != Value::Null => Err(SendError::wait(text, PUNISHED)),
+            _ => Err(SendError::permanent(text)),
+        }
     }
 }
 

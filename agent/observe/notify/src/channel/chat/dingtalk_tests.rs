@@ -64,7 +64,7 @@ fn the_signature_is_the_published_one() {
     let signed = signature(SECRET, 1_700_000_000_000);
     assert_eq!(signed, "7LVwF0dAF3/+MRRulbpE4y72Ogzykc6bS2nG4I99T4s=");
     let request =
-        request(&config("https://x", SECRET), &message(vec![notice(1)]), WallTime(1_700_000_000_000));
+        config("https://x", SECRET).request(&message(vec![notice(1)]), WallTime(1_700_000_000_000)).unwrap();
     let query = "access_token=0123456789abcdef&timestamp=1700000000000\
         &sign=7LVwF0dAF3%2F%2BMRRulbpE4y72Ogzykc6bS2nG4I99T4s%3D";
     assert_eq!(request.url, format!("https://x/robot/send?{query}"));
@@ -73,7 +73,7 @@ fn the_signature_is_the_published_one() {
 /// Captured from Apprise 2.3.0, except for the title and the text.
 #[test]
 fn body_equals_that_of_apprise() {
-    let request = request(&config("https://x", SECRET), &message(vec![notice(1)]), WallTime(0));
+    let request = config("https://x", SECRET).request(&message(vec![notice(1)]), WallTime(0)).unwrap();
     let body: Value = serde_json::from_str(&request.body).unwrap();
     let text = body["markdown"]["text"].as_str().unwrap();
     assert!(
@@ -105,8 +105,9 @@ async fn valid_requests_are_accepted() {
 #[tokio::test]
 async fn invalid_requests_are_refused() {
     let sent = async |robot: &TestServer, secret: &str, now_ms: u64| {
-        let request = request(&config(&robot.url, secret), &message(vec![notice(1)]), WallTime(now_ms));
-        http::exchange(&request, None, classify).await.unwrap_err()
+        let request =
+            config(&robot.url, secret).request(&message(vec![notice(1)]), WallTime(now_ms)).unwrap();
+        http::exchange(&request, None, Config::classify).await.unwrap_err()
     };
     let now_ms = test_server::now_s() * 1000;
     let (any, picky) = (robot("").await, robot("监控").await);
@@ -132,9 +133,9 @@ fn answers_are_classified() {
         ("<html>gateway</html>", true, None),
     ];
     for (body, retry, after) in cases {
-        let refused = classify(&answer(200, &[], body)).unwrap_err();
+        let refused = Config::classify(&answer(200, &[], body)).unwrap_err();
         assert_eq!((refused.retry, refused.after.map(|after| after.as_secs())), (retry, after), "{body}");
     }
-    assert!(classify(&answer(200, &[], r#"{"errcode":0,"errmsg":"ok"}"#)).is_ok());
-    assert!(classify(&answer(502, &[], "")).unwrap_err().retry);
+    assert!(Config::classify(&answer(200, &[], r#"{"errcode":0,"errmsg":"ok"}"#)).is_ok());
+    assert!(Config::classify(&answer(502, &[], "")).unwrap_err().retry);
 }

@@ -62,16 +62,12 @@ impl HttpSender for Config {
         Ok(Request::json(url, body).header("user-agent", USER_AGENT))
     }
 
-    fn classify(&self, _message: &Message, answer: &Answer) -> Result<String, SendError> {
-        classify(answer)
+    /// # Errors
+    /// The status isn't 2xx, or the answer is an HTML page. With 429, the body says how many seconds to wait.
+    fn classify(answer: &Answer) -> Result<String, SendError> {
+        http::classify_api(answer, "Discord's JSON").map_err(|refused| {
+            let after = answer.json().ok().and_then(|body| http::wait_of(body["retry_after"].as_f64()?));
+            SendError { after: after.or(refused.after), ..refused }
+        })
     }
-}
-
-/// # Errors
-/// The status isn't 2xx, or the answer is an HTML page. With 429, the body says how many seconds to wait.
-pub fn classify(answer: &Answer) -> Result<String, SendError> {
-    http::classify_api(answer, "Discord's JSON").map_err(|refused| {
-        let after = answer.json().ok().and_then(|body| http::wait_of(body["retry_after"].as_f64()?));
-        SendError { after: after.or(refused.after), ..refused }
-    })
 }

@@ -61,65 +61,56 @@ impl HttpSender for Config {
     }
 
     fn request(&self, message: &Message, now: WallTime) -> Result<Request, SendError> {
-        Ok(request(self, message, now))
+        let seconds = now.0 / 1000;
+        let color = match (message.shown_status(), message.severity) {
+            (Phase::Resolved, _) => "green",
+            (Phase::Firing, Severity::Critical) => "red",
+            (Phase::Firing, Severity::Warning) => "orange",
+            (Phase::Firing, Severity::Info) => "blue",
+        };
+        let body = text::fit(Dialect::Feishu.below_title(&message.words), BODY_BYTES, |text| {
+            let mut body = json!({
+                "msg_type": "interactive",
+                "card": {
+                    "config": {"wide_screen_mode": true},
+                    "header": {"title": {"tag": "plain_text", "content": text::plain(&message.words.title)}, "template": color},
+                    "elements": [{"tag": "markdown", "content": text}],
+                },
+            });
+            if let Some(secret) = &self.secret {
+                body["timestamp"] = json!(seconds.to_string());
+                body["sign"] = json!(signature(secret.expose(), seconds));
+            }
+            body
+        });
+        Ok(Request::json(self.url.expose(), body))
     }
 
-    fn classify(&self, _message: &Message, answer: &Answer) -> Result<String, SendError> {
-        classify(answer)
+    /// # Errors
+    /// Feishu refused the message. It answers with a `code` then, mostly with HTTP 200.
+    fn classify(answer: &Answer) -> Result<String, SendError> {
+        let text = delivery::ANSWERED.with(&[&answer.words()]);
+        let body = answer.json().unwrap_or_default();
+        let code = body["code"].as_i64();
+        match code {
+            Some(code) if THROTTLED.contains(&code) => Err(SendError::wait(text, throttled_for(answer))),
+            Some(code) if CHAT_THROTTLED.contains(&code) => Err(SendError::wait(text, CHAT_THROTTLED_FOR)),
+            Some(0) if answer.status < 300 => Ok(answer.words()),
+            Some(_) if http::says_too_fast(&body["msg"].to_string()) => {
+                Err(SendError::wait(text, throttled_for(answer)))
+            }
+            Some(BAD_SIGNATURE) => Err(SendError::permanent(delivery::CHECK_BOT.with(&[&text]))),
+            Some(_) if answer.status < 300 => Err(SendError::permanent(text)),
+            _ => {
+                http::classify_api(answer, "Feishu's JSON")?;
+                Err(SendError::temporary(text))
+            }
+        }
     }
 
     /// Without the signature, since its secret isn't known in a preview.
     fn preview_body(&self, message: &Message, now: WallTime) -> Result<String, SendError> {
-        Ok(request(&Self { secret: None, ..self.clone() }, message, now).body)
-    }
-}
-
-#[must_use]
-pub fn request(config: &Config, message: &Message, now: WallTime) -> Request {
-    let seconds = now.0 / 1000;
-    let color = match (message.shown_status(), message.severity) {
-        (Phase::Resolved, _) => "green",
-        (Phase::Firing, Severity::Critical) => "red",
-        (Phase::Firing, Severity::Warning) => "orange",
-        (Phase::Firing, Severity::Info) => "blue",
-    };
-    let body = text::fit(Dialect::Feishu.below_title(&message.words), BODY_BYTES, |text| {
-        let mut body = json!({
-            "msg_type": "interactive",
-            "card": {
-                "config": {"wide_screen_mode": true},
-                "header": {"title": {"tag": "plain_text", "content": text::plain(&message.words.title)}, "template": color},
-                "elements": [{"tag": "markdown", "content": text}],
-            },
-        });
-        if let Some(secret) = &config.secret {
-            body["timestamp"] = json!(seconds.to_string());
-            body["sign"] = json!(signature(secret.expose(), seconds));
-        }
-        body
-    });
-    Request::json(config.url.expose(), body)
-}
-
-/// # Errors
-/// Feishu refused the message. It answers with a `code` then, mostly with HTTP 200.
-pub fn classify(answer: &Answer) -> Result<String, SendError> {
-    let text = delivery::ANSWERED.with(&[&answer.words()]);
-    let body = answer.json().unwrap_or_default();
-    let code = body["code"].as_i64();
-    match code {
-        Some(code) if THROTTLED.contains(&code) => Err(SendError::wait(text, throttled_for(answer))),
-        Some(code) if CHAT_THROTTLED.contains(&code) => Err(SendError::wait(text, CHAT_THROTTLED_FOR)),
-        Some(0) if answer.status < 300 => Ok(answer.words()),
-        Some(_) if http::says_too_fast(&body["msg"].to_string()) => {
-            Err(SendError::wait(text, throttled_for(answer)))
-        }
-        Some(BAD_SIGNATURE) => Err(SendError::permanent(delivery::CHECK_BOT.with(&[&text]))),
-        Some(_) if answer.status < 300 => Err(SendError::permanent(text)),
-        _ => {
-            http::classify_api(answer, "Feishu's JSON")?;
-            Err(SendError::temporary(text))
-        }
+        Ok(Self { secret: None, ..self.clone() }.request(message, now)?.body)
     }
 }
 

@@ -45,7 +45,7 @@ fn rules(got: &Received) -> Reply {
 fn the_signature_is_the_published_one() {
     assert_eq!(signature(SECRET, 1_700_000_000), "AOc8oJ7//5OlQlfWC3nRL0R+IkuzcD1FKcAyibRK9Q8=");
     let now = WallTime(1_700_000_000_999);
-    let request = request(&config("https://x", Some(SECRET)), &message(vec![notice(1)]), now);
+    let request = config("https://x", Some(SECRET)).request(&message(vec![notice(1)]), now).unwrap();
     let body: serde_json::Value = serde_json::from_str(&request.body).unwrap();
     assert_eq!(body["timestamp"], "1700000000");
     assert_eq!(body["sign"], "AOc8oJ7//5OlQlfWC3nRL0R+IkuzcD1FKcAyibRK9Q8=");
@@ -54,7 +54,7 @@ fn the_signature_is_the_published_one() {
 #[test]
 fn card_color_shows_status_and_severity() {
     let card = |notice| {
-        let request = request(&config("https://x", None), &message(vec![notice]), WallTime(0));
+        let request = config("https://x", None).request(&message(vec![notice]), WallTime(0)).unwrap();
         let body: serde_json::Value = serde_json::from_str(&request.body).unwrap();
         assert!(body.get("sign").is_none() && body.get("timestamp").is_none());
         body["card"]["header"].clone()
@@ -79,8 +79,8 @@ async fn valid_requests_are_accepted_and_invalid_ones_refused() {
     assert!(!refused.retry && refused.reason.contains("this host's clock"), "{refused}");
     assert!(!refused.reason.contains("89ab"), "{refused}");
     let late = WallTime((test_server::now_s() - 3_700) * 1000);
-    let request = request(&config(&bot.url, Some(SECRET)), &message(vec![notice(1)]), late);
-    assert!(http::exchange(&request, None, classify).await.is_err());
+    let request = config(&bot.url, Some(SECRET)).request(&message(vec![notice(1)]), late).unwrap();
+    assert!(http::exchange(&request, None, Config::classify).await.is_err());
 }
 
 #[test]
@@ -99,10 +99,10 @@ fn answers_are_classified() {
         (503, "", (true, None)),
     ];
     for (status, body, expected) in cases {
-        let refused = classify(&answer(status, &[], body)).unwrap_err();
+        let refused = Config::classify(&answer(status, &[], body)).unwrap_err();
         assert_eq!(seconds(refused), expected, "{status} {body}");
     }
     let throttled = answer(429, &[(THROTTLED_UNTIL_HEADER, "17")], r#"{"code":99991400,"msg":"limit"}"#);
-    assert_eq!(seconds(classify(&throttled).unwrap_err()), (true, Some(17)));
-    assert!(classify(&answer(200, &[], r#"{"code":0,"msg":"success"}"#)).is_ok());
+    assert_eq!(seconds(Config::classify(&throttled).unwrap_err()), (true, Some(17)));
+    assert!(Config::classify(&answer(200, &[], r#"{"code":0,"msg":"success"}"#)).is_ok());
 }

@@ -81,8 +81,30 @@ impl HttpSender for Config {
         Ok(Request::json(url, body).put().header("authorization", format!("Bearer {token}")).hiding(token))
     }
 
-    fn classify(&self, _message: &Message, answer: &Answer) -> Result<String, SendError> {
-        classify(answer)
+    /// # Errors
+    /// The homeserver refused the message, or its answer has no event.
+    fn classify(answer: &Answer) -> Result<String, SendError> {
+        let body = answer.json().unwrap_or_default();
+        let words = http::classify_api(answer, "the homeserver's JSON").map_err(|refused| {
+            let hint = match body["errcode"].as_str() {
+                Some("M_UNKNOWN_TOKEN") => {
+                    "; a token copied from a client such as Element expires; check access_token"
+                }
+                Some("M_MISSING_TOKEN") => "; check access_token",
+                Some("M_FORBIDDEN") => {
+                    "; the token's user must have joined the room, and be allowed to write"
+                }
+                _ => "",
+            };
+            let after = body["retry_after_ms"].as_f64().and_then(|ms| http::wait_of(ms / 1_000.0));
+            let reason = refused.reason.filtered(|reason| format!("{reason}{hint}"));
+            SendError { reason, after: refused.after.or(after), ..refused }
+        })?;
+        if body["event_id"].is_string() {
+            Ok(words)
+        } else {
+            Err(SendError::temporary(format!("answered {words}, without an event_id; check the url")))
+        }
     }
 }
 
@@ -97,30 +119,6 @@ fn transaction_id(message: &Message) -> String {
         message.id,
         alerts.collect::<Vec<_>>().join("\n")
     ))
-}
-
-/// # Errors
-/// The homeserver refused the message, or its answer has no event.
-pub fn classify(answer: &Answer) -> Result<String, SendError> {
-    let body = answer.json().unwrap_or_default();
-    let words = http::classify_api(answer, "the homeserver's JSON").map_err(|refused| {
-        let hint = match body["errcode"].as_str() {
-            Some("M_UNKNOWN_TOKEN") => {
-                "; a token copied from a client such as Element expires; check access_token"
-            }
-            Some("M_MISSING_TOKEN") => "; check access_token",
-            Some("M_FORBIDDEN") => "; the token's user must have joined the room, and be allowed to write",
-            _ => "",
-        };
-        let after = body["retry_after_ms"].as_f64().and_then(|ms| http::wait_of(ms / 1_000.0));
-        let reason = refused.reason.filtered(|reason| format!("{reason}{hint}"));
-        SendError { reason, after: refused.after.or(after), ..refused }
-    })?;
-    if body["event_id"].is_string() {
-        Ok(words)
-    } else {
-        Err(SendError::temporary(format!("answered {words}, without an event_id; check the url")))
-    }
 }
 
 fn check_room(setting: &Setting) -> Result<(), AnyError> {

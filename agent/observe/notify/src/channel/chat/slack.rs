@@ -47,48 +47,39 @@ impl HttpSender for Config {
     }
 
     fn request(&self, message: &Message, _now: WallTime) -> Result<Request, SendError> {
-        Ok(request(self, message))
+        let color = match (message.shown_status(), message.severity) {
+            (Phase::Resolved, _) => "good",
+            (Phase::Firing, Severity::Critical) => "danger",
+            (Phase::Firing, Severity::Warning) => "warning",
+            (Phase::Firing, Severity::Info) => "#439FE0",
+        };
+        let title = escape(&text::unmention(&message.words.title));
+        // Slack shows the title above the text, which needn't begin with it.
+        let chat = &message.words.chat;
+        let below = chat.strip_prefix(&*text::unmention(&message.words.title)).map_or("", str::trim_start);
+        let text = if is_mattermost(self.url.expose()) {
+            text::cut_utf16(Dialect::CommonMark.below_title(&message.words), TEXT_CHARS)
+        } else {
+            escape(&text::cut_utf16(if below.is_empty() { chat } else { below }, TEXT_CHARS))
+        };
+        let attachment =
+            json!({"color": color, "title": title, "text": text, "fallback": title, "mrkdwn_in": []});
+        Ok(Request::json(self.url.expose(), json!({"attachments": [attachment]})))
     }
 
-    fn classify(&self, _message: &Message, answer: &Answer) -> Result<String, SendError> {
-        classify(answer)
-    }
-}
-
-#[must_use]
-pub fn request(config: &Config, message: &Message) -> Request {
-    let color = match (message.shown_status(), message.severity) {
-        (Phase::Resolved, _) => "good",
-        (Phase::Firing, Severity::Critical) => "danger",
-        (Phase::Firing, Severity::Warning) => "warning",
-        (Phase::Firing, Severity::Info) => "#439FE0",
-    };
-    let title = escape(&text::unmention(&message.words.title));
-    // Slack shows the title above the text, which needn't begin with it.
-    let chat = &message.words.chat;
-    let below = chat.strip_prefix(&*text::unmention(&message.words.title)).map_or("", str::trim_start);
-    let text = if is_mattermost(config.url.expose()) {
-        text::cut_utf16(Dialect::CommonMark.below_title(&message.words), TEXT_CHARS)
-    } else {
-        escape(&text::cut_utf16(if below.is_empty() { chat } else { below }, TEXT_CHARS))
-    };
-    let attachment =
-        json!({"color": color, "title": title, "text": text, "fallback": title, "mrkdwn_in": []});
-    Request::json(config.url.expose(), json!({"attachments": [attachment]}))
-}
-
-/// # Errors
-/// The status isn't 2xx, or the answer is an HTML page, which Slack doesn't send. Some compatible servers report an
-/// error as `"ok": false`.
-pub fn classify(answer: &Answer) -> Result<String, SendError> {
-    let words = http::classify_api(answer, "Slack's \"ok\"")?;
-    match answer.json().map(|body| body["ok"].clone()) {
-        Ok(Value::Bool(false)) if http::says_too_fast(&words) => {
-            let text = format!("answered {words}");
-            Err(SendError { after: answer.retry_after(), ..SendError::temporary(text) })
+    /// # Errors
+    /// The status isn't 2xx, or the answer is an HTML page, which Slack doesn't send. Some compatible servers report an
+    /// error as `"ok": false`.
+    fn classify(answer: &Answer) -> Result<String, SendError> {
+        let words = http::classify_api(answer, "Slack's \"ok\"")?;
+        match answer.json().map(|body| body["ok"].clone()) {
+            Ok(Value::Bool(false)) if http::says_too_fast(&words) => {
+                let text = format!("answered {words}");
+                Err(SendError { after: answer.retry_after(), ..SendError::temporary(text) })
+            }
+            Ok(Value::Bool(false)) => Err(SendError::permanent(format!("answered {words}"))),
+            _ => Ok(words),
         }
-        Ok(Value::Bool(false)) => Err(SendError::permanent(format!("answered {words}"))),
-        _ => Ok(words),
     }
 }
 

@@ -34,7 +34,9 @@ fn rules(got: &Received) -> Reply {
 #[test]
 fn attachment_has_the_expected_fields() {
     let of = |notice| {
-        let request = request(&Config { url: SecretValue::new("https://x") }, &message(vec![notice]));
+        let request = Config { url: SecretValue::new("https://x") }
+            .request(&message(vec![notice]), cluster_core::time::WallTime(0))
+            .unwrap();
         serde_json::from_str::<Value>(&request.body).unwrap()["attachments"][0].clone()
     };
     let firing = of(notice(1));
@@ -62,14 +64,14 @@ async fn valid_requests_are_accepted_and_errors_hide_the_url() {
 
 #[test]
 fn answers_are_classified() {
-    let slow = classify(&answer(429, &[("retry-after", "30")], "rate_limited")).unwrap_err();
+    let slow = Config::classify(&answer(429, &[("retry-after", "30")], "rate_limited")).unwrap_err();
     assert_eq!((slow.retry, slow.after), (true, Some(Duration::from_secs(30))));
-    assert!(!classify(&answer(400, &[], "invalid_payload")).unwrap_err().retry);
-    assert!(!classify(&answer(200, &[], r#"{"ok":false,"error":"no_text"}"#)).unwrap_err().retry);
-    assert!(classify(&answer(200, &[], r#"{"ok":true}"#)).is_ok());
-    let page = classify(&answer(200, &[], "<html><title>Sign in</title></html>")).unwrap_err();
+    assert!(!Config::classify(&answer(400, &[], "invalid_payload")).unwrap_err().retry);
+    assert!(!Config::classify(&answer(200, &[], r#"{"ok":false,"error":"no_text"}"#)).unwrap_err().retry);
+    assert!(Config::classify(&answer(200, &[], r#"{"ok":true}"#)).is_ok());
+    let page = Config::classify(&answer(200, &[], "<html><title>Sign in</title></html>")).unwrap_err();
     assert!(page.reason.contains("an HTML page came instead of Slack's \"ok\""), "{page}");
-    assert!(classify(&answer(200, &[], r#"{"ok":false,"error":"rate_limited"}"#)).unwrap_err().retry);
+    assert!(Config::classify(&answer(200, &[], r#"{"ok":false,"error":"rate_limited"}"#)).unwrap_err().retry);
 }
 
 #[test]
@@ -84,7 +86,10 @@ fn alerts_cannot_mention_channels_or_people() {
         let (id, key) = (odd.message_id(), odd.dedup_key.clone());
         let mut message = Message::new(id, key, vec![odd.clone()], false, false);
         words::write(&mut message, &style, TEXT_CHARS);
-        request(&Config { url: SecretValue::new("https://x") }, &message).body
+        Config { url: SecretValue::new("https://x") }
+            .request(&message, cluster_core::time::WallTime(0))
+            .unwrap()
+            .body
     };
     let own = "{{ title }} {{ alerts[0].description }}";
     for body in [of(None), of(Some(own))] {

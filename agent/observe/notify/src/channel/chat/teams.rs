@@ -53,8 +53,24 @@ impl HttpSender for Config {
         Ok(Request::json(self.url.expose(), body(message)))
     }
 
-    fn classify(&self, _message: &Message, answer: &Answer) -> Result<String, SendError> {
-        classify(answer)
+    /// # Errors
+    /// The status isn't 2xx, or the answer is an HTML page. The older connectors tell of a failure in an answer with 200.
+    fn classify(answer: &Answer) -> Result<String, SendError> {
+        let words = answer.words();
+        if answer.status == 200 && ["delivery failed", "HTTP error"].iter().any(|sign| words.contains(sign)) {
+            let is_final = words.contains("error 4") && !words.contains("error 429");
+            return Err(SendError {
+                retry: !is_final,
+                ..SendError::permanent(format!("Teams answered {words}"))
+            });
+        }
+        http::classify_api(answer, "the workflow's answer").map_err(|refused| match answer.status {
+            401 | 403 => SendError::permanent(format!(
+                "{}; copy the workflow's whole URL, and let anyone trigger the workflow",
+                refused.reason
+            )),
+            _ => refused,
+        })
     }
 }
 
@@ -107,24 +123,4 @@ fn runs(line: &str) -> Vec<Value> {
 fn pieces(text: &str) -> impl Iterator<Item = &str> {
     let has_function = text.contains("{{DATE") || text.contains("{{TIME");
     text.split_inclusive(move |c| has_function && c == '{')
-}
-
-/// # Errors
-/// The status isn't 2xx, or the answer is an HTML page. The older connectors tell of a failure in an answer with 200.
-pub fn classify(answer: &Answer) -> Result<String, SendError> {
-    let words = answer.words();
-    if answer.status == 200 && ["delivery failed", "HTTP error"].iter().any(|sign| words.contains(sign)) {
-        let is_final = words.contains("error 4") && !words.contains("error 429");
-        return Err(SendError {
-            retry: !is_final,
-            ..SendError::permanent(format!("Teams answered {words}"))
-        });
-    }
-    http::classify_api(answer, "the workflow's answer").map_err(|refused| match answer.status {
-        401 | 403 => SendError::permanent(format!(
-            "{}; copy the workflow's whole URL, and let anyone trigger the workflow",
-            refused.reason
-        )),
-        _ => refused,
-    })
 }

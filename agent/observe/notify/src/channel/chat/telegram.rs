@@ -85,36 +85,34 @@ impl HttpSender for Config {
         Ok(Request::json(url, body).hiding(self.bot_token.expose()))
     }
 
-    fn classify(&self, _message: &Message, answer: &Answer) -> Result<String, SendError> {
-        classify(answer)
-    }
-}
-
-/// # Errors
-/// Telegram refused the message. `parameters` of its answer say how long to wait, or which id the group has now.
-pub fn classify(answer: &Answer) -> Result<String, SendError> {
-    let text = delivery::ANSWERED.with(&[&answer.words()]);
-    let body = answer.json().unwrap_or_default();
-    if let Some(after) = body["parameters"]["retry_after"].as_f64().and_then(http::wait_of) {
-        return Err(SendError::wait(text, after));
-    }
-    if let Some(id) = body["parameters"]["migrate_to_chat_id"].as_i64() {
-        return Err(SendError::permanent(format!(
-            "{text}; the group has a new id, write chat_id = \"{id}\""
-        )));
-    }
-    match answer.status {
-        401 | 404 => return Err(SendError::permanent(format!("{text}; check bot_token"))),
-        403 => {
-            return Err(SendError::permanent(format!("{text}; add the bot to the chat, and let it write")));
+    /// # Errors
+    /// Telegram refused the message. `parameters` of its answer say how long to wait, or which id the group has now.
+    fn classify(answer: &Answer) -> Result<String, SendError> {
+        let text = delivery::ANSWERED.with(&[&answer.words()]);
+        let body = answer.json().unwrap_or_default();
+        if let Some(after) = body["parameters"]["retry_after"].as_f64().and_then(http::wait_of) {
+            return Err(SendError::wait(text, after));
         }
-        _ => {}
-    }
-    let words = http::classify_api(answer, "Telegram's JSON")?;
-    match body["ok"].as_bool() {
-        Some(true) => Ok(words),
-        Some(false) => Err(SendError::permanent(text)),
-        None => Err(SendError::temporary(format!("{text}, which isn't Telegram's JSON"))),
+        if let Some(id) = body["parameters"]["migrate_to_chat_id"].as_i64() {
+            return Err(SendError::permanent(format!(
+                "{text}; the group has a new id, write chat_id = \"{id}\""
+            )));
+        }
+        match answer.status {
+            401 | 404 => return Err(SendError::permanent(format!("{text}; check bot_token"))),
+            403 => {
+                return Err(SendError::permanent(format!(
+                    "{text}; add the bot to the chat, and let it write"
+                )));
+            }
+            _ => {}
+        }
+        let words = http::classify_api(answer, "Telegram's JSON")?;
+        match body["ok"].as_bool() {
+            Some(true) => Ok(words),
+            Some(false) => Err(SendError::permanent(text)),
+            None => Err(SendError::temporary(format!("{text}, which isn't Telegram's JSON"))),
+        }
     }
 }
 

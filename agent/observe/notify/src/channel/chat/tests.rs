@@ -3,6 +3,7 @@
 use super::*;
 use crate::{
     MessageContent, SendError,
+    channel_type::HttpSender as _,
     message::tests::{notice, resolved},
     preview, send, sender,
     test_server::{self, Received, answer, reply},
@@ -69,7 +70,7 @@ async fn telegram_gets_plain_text_without_previews() {
     let expected = json!({"chat_id": "-100", "message_thread_id": 7, "text": text, "link_preview_options": {"is_disabled": true}});
     assert_eq!(body, expected);
 
-    let classify = |status, body| telegram::classify(&answer(status, &[], body));
+    let classify = |status, body| telegram::Config::classify(&answer(status, &[], body));
     assert_eq!(
         wait(classify(429, r#"{"ok":false,"parameters":{"retry_after":14}}"#)),
         Some(Duration::from_secs(14))
@@ -87,7 +88,7 @@ async fn discord_mentions_nobody_and_confirms_the_message() {
     let text = body["content"].as_str().unwrap();
     assert!(text.chars().count() <= 2_000 && text.contains("n20 is dead"), "{text}");
     assert_eq!(body, json!({"content": text, "allowed_mentions": {"parse": []}, "flags": 4}));
-    let slow = discord::classify(&answer(429, &[], r#"{"retry_after":1.5}"#));
+    let slow = discord::Config::classify(&answer(429, &[], r#"{"retry_after":1.5}"#));
     assert_eq!(wait(slow), Some(Duration::from_millis(1_500)));
 }
 
@@ -111,7 +112,7 @@ async fn matrix_gets_one_transaction_id_for_all_attempts() {
     );
     assert_eq!(got[0].json()["m.mentions"], json!({}));
 
-    let classify = |status, body| matrix::classify(&answer(status, &[], body));
+    let classify = |status, body| matrix::Config::classify(&answer(status, &[], body));
     assert_eq!(wait(classify(429, r#"{"retry_after_ms":2000}"#)), Some(Duration::from_secs(2)));
     assert!(classify(403, r#"{"errcode":"M_FORBIDDEN"}"#).unwrap_err().reason.contains("joined the room"));
     assert!(classify(200, "{}").unwrap_err().retry);
@@ -125,7 +126,8 @@ async fn teams_gets_a_card_within_its_limit() {
     let attachment = &got[1].json()["attachments"][0];
     assert_eq!(attachment["contentType"], "application/vnd.microsoft.card.adaptive");
     assert_eq!(attachment["content"]["body"][1]["inlines"][1]["selectAction"]["url"], "https://x/ack/A");
-    let retried = |body| teams::classify(&answer(200, &[], body)).map_err(|refused| refused.retry).err();
+    let retried =
+        |body| teams::Config::classify(&answer(200, &[], body)).map_err(|refused| refused.retry).err();
     assert_eq!(["1", "HTTP error 413", "HTTP error 429"].map(retried), [None, Some(false), Some(true)]);
 }
 

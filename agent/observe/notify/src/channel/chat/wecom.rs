@@ -47,37 +47,28 @@ impl HttpSender for Config {
     }
 
     fn request(&self, message: &Message, _now: WallTime) -> Result<Request, SendError> {
-        Ok(request(self, message))
+        let content = text::cut(&message.words.markdown, ROOM_BYTES);
+        Ok(Request::json(self.url.expose(), json!({"msgtype": "markdown", "markdown": {"content": content}})))
     }
 
-    fn classify(&self, _message: &Message, answer: &Answer) -> Result<String, SendError> {
-        classify(answer)
-    }
-}
-
-#[must_use]
-pub fn request(config: &Config, message: &Message) -> Request {
-    let content = text::cut(&message.words.markdown, ROOM_BYTES);
-    Request::json(config.url.expose(), json!({"msgtype": "markdown", "markdown": {"content": content}}))
-}
-
-/// # Errors
-/// WeCom refused the message. It answers with HTTP 200 and an `errcode` then.
-pub fn classify(answer: &Answer) -> Result<String, SendError> {
-    let text = delivery::ANSWERED.with(&[&answer.words()]);
-    let body = answer.json();
-    let words = body.as_ref().map(|body| body["errmsg"].to_string()).unwrap_or_default();
-    match body.as_ref().ok().and_then(|body| body["errcode"].as_i64()) {
-        Some(0) if answer.status < 300 => Ok(answer.words()),
-        Some(BUSY) => Err(SendError::temporary(text)),
-        Some(CROWDED) => Err(SendError::wait(text, CROWDED_FOR)),
-        Some(code) if TOO_FAST.contains(&code) || http::says_too_fast(&words) => {
-            Err(SendError::wait(text, TOO_FAST_FOR))
-        }
-        _ => {
-            http::classify(answer)?;
-            body?;
-            Err(SendError::permanent(text))
+    /// # Errors
+    /// WeCom refused the message. It answers with HTTP 200 and an `errcode` then.
+    fn classify(answer: &Answer) -> Result<String, SendError> {
+        let text = delivery::ANSWERED.with(&[&answer.words()]);
+        let body = answer.json();
+        let words = body.as_ref().map(|body| body["errmsg"].to_string()).unwrap_or_default();
+        match body.as_ref().ok().and_then(|body| body["errcode"].as_i64()) {
+            Some(0) if answer.status < 300 => Ok(answer.words()),
+            Some(BUSY) => Err(SendError::temporary(text)),
+            Some(CROWDED) => Err(SendError::wait(text, CROWDED_FOR)),
+            Some(code) if TOO_FAST.contains(&code) || http::says_too_fast(&words) => {
+                Err(SendError::wait(text, TOO_FAST_FOR))
+            }
+            _ => {
+                http::classify(answer)?;
+                body?;
+                Err(SendError::permanent(text))
+            }
         }
     }
 }

@@ -54,8 +54,8 @@ fn answers_are_classified() {
         ("", true, None),
     ];
     for (body, retry, after) in cases {
-        let refused = classify(&answer(200, &[], body)).unwrap_err();
+        let refused = Config::classify(&answer(200, &[], body)).unwrap_err();
         assert_eq!((refused.retry, refused.after.map(|after| after.as_secs())), (retry, after), "{body}");
     }
-    assert!(classify(&answer(500, &[], "")).unwrap_err().retry);
+    assert!(Config::classify(&answer(500, &[], "")).unwrap_err().retry);
 }

@@ -82,29 +82,36 @@ impl HttpSender for Config {
     }
 
     fn request(&self, message: &Message, _now: WallTime) -> Result<Request, SendError> {
-        Ok(request(self, message))
+        let base = self.url.as_deref().unwrap_or(URL).trim_end_matches('/');
+        let alias = message.identity();
+        let note = || json!({"source": SOURCE, "note": text::cut_utf16(&message.words.tagless, TEXT_CHARS)});
+        let (url, body) = match message.status {
+            // This adds a note. Creating the alert again would page people if it was closed by hand.
+            _ if message.is_partial_resolution() => {
+                (format!("{base}/v2/alerts/{alias}/notes?identifierType=alias"), note())
+            }
+            Phase::Firing => (format!("{base}/v2/alerts"), create(self, message, &alias)),
+            Phase::Resolved => (format!("{base}/v2/alerts/{alias}/close?identifierType=alias"), note()),
+        };
+        let key = self.api_key.expose();
+        Ok(Request::json(url, body).header("authorization", format!("GenieKey {key}")).hiding(key))
     }
 
-    fn classify(&self, message: &Message, answer: &Answer) -> Result<String, SendError> {
-        if message.is_partial_resolution() { classify_note(answer) } else { classify(answer) }
+    /// # Errors
+    /// The status isn't 2xx, or the answer is an HTML page. With 429, a header says how long to wait.
+    fn classify(answer: &Answer) -> Result<String, SendError> {
+        http::classify_api(answer, "Opsgenie's JSON").map_err(|refused| {
+            let period =
+                answer.headers.get(PERIOD_HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
+            let period =
+                period.filter(|_| answer.status == 429).map(|s: u64| Duration::from_secs(s.min(3600)));
+            SendError { after: refused.after.or(period), ..refused }
+        })
     }
-}
 
-#[must_use]
-pub fn request(config: &Config, message: &Message) -> Request {
-    let base = config.url.as_deref().unwrap_or(URL).trim_end_matches('/');
-    let alias = message.identity();
-    let note = || json!({"source": SOURCE, "note": text::cut_utf16(&message.words.tagless, TEXT_CHARS)});
-    let (url, body) = match message.status {
-        // This adds a note. Creating the alert again would page people if it was closed by hand.
-        _ if message.is_partial_resolution() => {
-            (format!("{base}/v2/alerts/{alias}/notes?identifierType=alias"), note())
-        }
-        Phase::Firing => (format!("{base}/v2/alerts"), create(config, message, &alias)),
-        Phase::Resolved => (format!("{base}/v2/alerts/{alias}/close?identifierType=alias"), note()),
-    };
-    let key = config.api_key.expose();
-    Request::json(url, body).header("authorization", format!("GenieKey {key}")).hiding(key)
+    fn classifier(message: &Message) -> fn(&Answer) -> Result<String, SendError> {
+        if message.is_partial_resolution() { classify_note } else { Self::classify }
+    }
 }
 
 /// Classifies the answer to a note. 404 is no error, since people can close and delete the alert.
@@ -112,17 +119,7 @@ pub fn request(config: &Config, message: &Message) -> Request {
 /// # Errors
 /// As `classify`.
 pub fn classify_note(answer: &Answer) -> Result<String, SendError> {
-    if answer.status == 404 { Ok(answer.words()) } else { classify(answer) }
-}
-
-/// # Errors
-/// The status isn't 2xx, or the answer is an HTML page. With 429, a header says how long to wait.
-pub fn classify(answer: &Answer) -> Result<String, SendError> {
-    http::classify_api(answer, "Opsgenie's JSON").map_err(|refused| {
-        let period = answer.headers.get(PERIOD_HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
-        let period = period.filter(|_| answer.status == 429).map(|s: u64| Duration::from_secs(s.min(3600)));
-        SendError { after: refused.after.or(period), ..refused }
-    })
+    if answer.status == 404 { Ok(answer.words()) } else { Config::classify(answer) }
 }
 
 fn create(config: &Config, message: &Message, alias: &str) -> Value {

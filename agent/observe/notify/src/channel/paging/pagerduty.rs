@@ -57,12 +57,53 @@ impl HttpSender for Config {
         message.is_partial_resolution().then_some(PARTIAL_RESOLUTION)
     }
 
+    /// Builds an event. A `resolve` event has all fields of the `trigger`, so that it makes sense without it.
     fn request(&self, message: &Message, _now: WallTime) -> Result<Request, SendError> {
-        Ok(request(self, message))
+        let action = match message.status {
+            Phase::Firing => "trigger",
+            Phase::Resolved => "resolve",
+        };
+        let labels = message.labels();
+        let source = labels.get("node").copied().unwrap_or(&message.cluster);
+        let link = |href: &String, text| json!({"href": href, "text": text});
+        let acknowledge = message.notices.iter().filter_map(|notice| notice.ack_url.as_ref());
+        let runbooks = message.notices.iter().filter_map(|notice| notice.runbook.as_ref());
+        let links: Vec<_> = acknowledge
+            .take(LINKS_MAX)
+            .map(|href| link(href, "acknowledge in Holdfast"))
+            .chain(runbooks.take(LINKS_MAX).map(|href| link(href, "runbook")))
+            .collect();
+        let mut body = json!({
+            "routing_key": self.routing_key.expose(),
+            "event_action": action,
+            "dedup_key": message.identity(),
+            "client": "Holdfast",
+            "links": links,
+            "payload": {
+                "summary": text::cut_title(&message.words.title, SUMMARY_CHARS),
+                "source": source,
+                "severity": message.severity.name(),
+                "timestamp": text::rfc3339(message.starts_at()),
+                "group": message.cluster,
+                "class": message.notices[0].alert,
+                "custom_details": {
+                    "text": text::cut(&message.words.text, ROOM_BYTES),
+                    "labels": text::fit_pairs(labels.clone(), LABELS_CHARS),
+                    "alerts": message.notices.len(),
+                },
+            },
+        });
+        if let Some(workload) = labels.get("workload") {
+            body["payload"]["component"] = json!(workload);
+        }
+        let url = self.url.as_deref().unwrap_or(URL);
+        Ok(Request::json(url, body).hiding(self.routing_key.expose()))
     }
 
-    fn classify(&self, _message: &Message, answer: &Answer) -> Result<String, SendError> {
-        classify(answer)
+    /// # Errors
+    /// The status isn't 2xx, or the answer is an HTML page. 400 is a permanent error, 429 and 5xx are temporary.
+    fn classify(answer: &Answer) -> Result<String, SendError> {
+        http::classify_api(answer, "PagerDuty's JSON")
     }
 }
 
@@ -70,53 +111,3 @@ impl HttpSender for Config {
 /// `trigger` would open a new incident if this one was closed by hand, and no other event fits.
 pub const PARTIAL_RESOLUTION: &str =
     "nothing to send: the incident stays open there until its last alert is resolved";
-
-/// Builds an event. A `resolve` event has all fields of the `trigger`, so that it makes sense without it.
-#[must_use]
-pub fn request(config: &Config, message: &Message) -> Request {
-    let action = match message.status {
-        Phase::Firing => "trigger",
-        Phase::Resolved => "resolve",
-    };
-    let labels = message.labels();
-    let source = labels.get("node").copied().unwrap_or(&message.cluster);
-    let link = |href: &String, text| json!({"href": href, "text": text});
-    let acknowledge = message.notices.iter().filter_map(|notice| notice.ack_url.as_ref());
-    let runbooks = message.notices.iter().filter_map(|notice| notice.runbook.as_ref());
-    let links: Vec<_> = acknowledge
-        .take(LINKS_MAX)
-        .map(|href| link(href, "acknowledge in Holdfast"))
-        .chain(runbooks.take(LINKS_MAX).map(|href| link(href, "runbook")))
-        .collect();
-    let mut body = json!({
-        "routing_key": config.routing_key.expose(),
-        "event_action": action,
-        "dedup_key": message.identity(),
-        "client": "Holdfast",
-        "links": links,
-        "payload": {
-            "summary": text::cut_title(&message.words.title, SUMMARY_CHARS),
-            "source": source,
-            "severity": message.severity.name(),
-            "timestamp": text::rfc3339(message.starts_at()),
-            "group": message.cluster,
-            "class": message.notices[0].alert,
-            "custom_details": {
-                "text": text::cut(&message.words.text, ROOM_BYTES),
-                "labels": text::fit_pairs(labels.clone(), LABELS_CHARS),
-                "alerts": message.notices.len(),
-            },
-        },
-    });
-    if let Some(workload) = labels.get("workload") {
-        body["payload"]["component"] = json!(workload);
-    }
-    let url = config.url.as_deref().unwrap_or(URL);
-    Request::json(url, body).hiding(config.routing_key.expose())
-}
-
-/// # Errors
-/// The status isn't 2xx, or the answer is an HTML page. 400 is a permanent error, 429 and 5xx are temporary.
-pub fn classify(answer: &Answer) -> Result<String, SendError> {
-    http::classify_api(answer, "PagerDuty's JSON")
-}

@@ -4,6 +4,7 @@ use super::{opsgenie, pagerduty, victorops};
 use crate::{
     SendError,
     channel::deliver_once,
+    channel_type::HttpSender as _,
     channel_type::Sender,
     message::{
         Message, Style,
@@ -274,13 +275,22 @@ fn severity_is_mapped_for_each_provider() {
     let mild = message(vec![mild]);
     let body = |text: &str| serde_json::from_str::<Value>(text).unwrap();
     let config = victorops::Config { api_key: SecretValue::new("k"), routing_key: "r".into(), url: None };
-    assert_eq!(body(&victorops::request(&config, &mild).body)["message_type"], "WARNING");
+    assert_eq!(
+        body(&config.request(&mild, cluster_core::time::WallTime(0)).unwrap().body)["message_type"],
+        "WARNING"
+    );
     let config =
         opsgenie::Config { api_key: SecretValue::new("k"), url: None, responders: vec![], tags: vec![] };
-    assert_eq!(body(&opsgenie::request(&config, &mild).body)["priority"], "P3");
-    assert_eq!(opsgenie::request(&config, &mild).url, "https://api.opsgenie.com/v2/alerts");
+    assert_eq!(body(&config.request(&mild, cluster_core::time::WallTime(0)).unwrap().body)["priority"], "P3");
+    assert_eq!(
+        config.request(&mild, cluster_core::time::WallTime(0)).unwrap().url,
+        "https://api.opsgenie.com/v2/alerts"
+    );
     let config = pagerduty::Config { routing_key: SecretValue::new("k"), url: None };
-    assert_eq!(body(&pagerduty::request(&config, &mild).body)["payload"]["severity"], "warning");
+    assert_eq!(
+        body(&config.request(&mild, cluster_core::time::WallTime(0)).unwrap().body)["payload"]["severity"],
+        "warning"
+    );
 }
 
 #[test]
@@ -290,7 +300,9 @@ fn links_are_in_the_fields_of_each_provider() {
     let of_many = message((1..=20).map(linked).collect());
     let body = |text: &str| serde_json::from_str::<Value>(text).unwrap();
     let config = pagerduty::Config { routing_key: SecretValue::new("k"), url: None };
-    let links = |message: &Message| body(&pagerduty::request(&config, message).body)["links"].clone();
+    let links = |message: &Message| {
+        body(&config.request(message, cluster_core::time::WallTime(0)).unwrap().body)["links"].clone()
+    };
     let expected = json!([
         {"href": "https://x/ack/1", "text": "acknowledge in Holdfast"},
         {"href": "https://wiki/NodeDead", "text": "runbook"},
@@ -299,28 +311,33 @@ fn links_are_in_the_fields_of_each_provider() {
     assert_eq!(links(&of_many).as_array().unwrap().len(), 5);
     let config =
         opsgenie::Config { api_key: SecretValue::new("k"), url: None, responders: vec![], tags: vec![] };
-    let details = |message: &Message| body(&opsgenie::request(&config, message).body)["details"].clone();
+    let details = |message: &Message| {
+        body(&config.request(message, cluster_core::time::WallTime(0)).unwrap().body)["details"].clone()
+    };
     assert_eq!(details(&of_one)["ack_url"], "https://x/ack/1");
     assert!(details(&of_many).get("ack_url").is_none());
     let config = victorops::Config { api_key: SecretValue::new("k"), routing_key: "r".into(), url: None };
-    let message_text = body(&victorops::request(&config, &of_one).body)["state_message"].clone();
+    let message_text =
+        body(&config.request(&of_one, cluster_core::time::WallTime(0)).unwrap().body)["state_message"]
+            .clone();
     assert!(message_text.as_str().unwrap().contains("Acknowledge: https://x/ack/1"), "{message_text}");
 }
 
 #[test]
 fn answers_are_classified() {
-    let slow = opsgenie::classify(&answer(429, &[("x-ratelimit-period-in-sec", "60")], "")).unwrap_err();
+    let slow =
+        opsgenie::Config::classify(&answer(429, &[("x-ratelimit-period-in-sec", "60")], "")).unwrap_err();
     assert_eq!((slow.retry, slow.after), (true, Some(Duration::from_secs(60))));
-    assert!(opsgenie::classify(&answer(202, &[], "{}")).is_ok());
-    assert!(pagerduty::classify(&answer(202, &[], "{}")).is_ok());
-    assert!(!pagerduty::classify(&answer(400, &[], "")).unwrap_err().retry);
-    for classify in [opsgenie::classify, pagerduty::classify, victorops::classify] {
+    assert!(opsgenie::Config::classify(&answer(202, &[], "{}")).is_ok());
+    assert!(pagerduty::Config::classify(&answer(202, &[], "{}")).is_ok());
+    assert!(!pagerduty::Config::classify(&answer(400, &[], "")).unwrap_err().retry);
+    for classify in [opsgenie::Config::classify, pagerduty::Config::classify, victorops::Config::classify] {
         let page = classify(&answer(200, &[], "<html>")).unwrap_err();
         assert!(page.retry && page.reason.contains("an HTML page came instead"), "{page}");
     }
     for status in [429, 500, 503] {
-        assert!(pagerduty::classify(&answer(status, &[], "")).unwrap_err().retry, "{status}");
-        assert!(victorops::classify(&answer(status, &[], "")).unwrap_err().retry, "{status}");
+        assert!(pagerduty::Config::classify(&answer(status, &[], "")).unwrap_err().retry, "{status}");
+        assert!(victorops::Config::classify(&answer(status, &[], "")).unwrap_err().retry, "{status}");
     }
 }
 
@@ -342,5 +359,7 @@ async fn opsgenie_fields_are_cut_to_their_limits() {
     assert_eq!((&details["ack_url"], &details["severity"]), (&json!(link), &json!("critical")));
     assert!(details["label_63"].as_str().unwrap().len() > 90, "{details}");
     let config = pagerduty::Config { routing_key: SecretValue::new("k"), url: None };
-    assert!(pagerduty::request(&config, &message(vec![wordy])).body.len() < 50_000);
+    assert!(
+        config.request(&message(vec![wordy]), cluster_core::time::WallTime(0)).unwrap().body.len() < 50_000
+    );
 }

@@ -59,48 +59,39 @@ impl HttpSender for Config {
     }
 
     fn request(&self, message: &Message, _now: WallTime) -> Result<Request, SendError> {
-        Ok(request(self, message))
+        let base = self.url.as_deref().unwrap_or(URL).trim_end_matches('/');
+        let key = self.api_key.expose();
+        let url = format!("{base}/{}/{}", sign::percent_encode(key), sign::percent_encode(&self.routing_key));
+        let kind = match (message.status, message.severity) {
+            // This adds an entry to the incident's timeline. It pages nobody, even if the incident was closed by hand.
+            _ if message.is_partial_resolution() => "INFO",
+            (Phase::Resolved, _) => "RECOVERY",
+            (Phase::Firing, Severity::Critical) => "CRITICAL",
+            (Phase::Firing, Severity::Warning) => "WARNING",
+            (Phase::Firing, Severity::Info) => "INFO",
+        };
+        let body = json!({
+            "message_type": kind,
+            "entity_id": message.identity(),
+            "entity_display_name": message.words.title,
+            "state_message": text::cut(&message.words.tagless, ROOM_BYTES),
+            "state_start_time": message.starts_at().0 / 1000,
+            "monitoring_tool": "Holdfast",
+            "cluster": message.cluster,
+            "severity": message.severity.name(),
+            "labels": text::fit_pairs(message.labels(), LABELS_CHARS),
+        });
+        Ok(Request::json(url, body).hiding(key))
     }
 
-    fn classify(&self, _message: &Message, answer: &Answer) -> Result<String, SendError> {
-        classify(answer)
-    }
-}
-
-#[must_use]
-pub fn request(config: &Config, message: &Message) -> Request {
-    let base = config.url.as_deref().unwrap_or(URL).trim_end_matches('/');
-    let key = config.api_key.expose();
-    let url = format!("{base}/{}/{}", sign::percent_encode(key), sign::percent_encode(&config.routing_key));
-    let kind = match (message.status, message.severity) {
-        // This adds an entry to the incident's timeline. It pages nobody, even if the incident was closed by hand.
-        _ if message.is_partial_resolution() => "INFO",
-        (Phase::Resolved, _) => "RECOVERY",
-        (Phase::Firing, Severity::Critical) => "CRITICAL",
-        (Phase::Firing, Severity::Warning) => "WARNING",
-        (Phase::Firing, Severity::Info) => "INFO",
-    };
-    let body = json!({
-        "message_type": kind,
-        "entity_id": message.identity(),
-        "entity_display_name": message.words.title,
-        "state_message": text::cut(&message.words.tagless, ROOM_BYTES),
-        "state_start_time": message.starts_at().0 / 1000,
-        "monitoring_tool": "Holdfast",
-        "cluster": message.cluster,
-        "severity": message.severity.name(),
-        "labels": text::fit_pairs(message.labels(), LABELS_CHARS),
-    });
-    Request::json(url, body).hiding(key)
-}
-
-/// # Errors
-/// The status isn't 2xx, or the `result` in the answer isn't `"success"`.
-pub fn classify(answer: &Answer) -> Result<String, SendError> {
-    let words = http::classify_api(answer, "Splunk On-Call's JSON")?;
-    match answer.json()?["result"].as_str() {
-        Some("success") => Ok(words),
-        _ if http::says_too_fast(&words) => Err(SendError::temporary(format!("answered {words}"))),
-        _ => Err(SendError::permanent(format!("answered {words}"))),
+    /// # Errors
+    /// The status isn't 2xx, or the `result` in the answer isn't `"success"`.
+    fn classify(answer: &Answer) -> Result<String, SendError> {
+        let words = http::classify_api(answer, "Splunk On-Call's JSON")?;
+        match answer.json()?["result"].as_str() {
+            Some("success") => Ok(words),
+            _ if http::says_too_fast(&words) => Err(SendError::temporary(format!("answered {words}"))),
+            _ => Err(SendError::permanent(format!("answered {words}"))),
+        }
     }
 }

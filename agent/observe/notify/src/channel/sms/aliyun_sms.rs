@@ -88,7 +88,7 @@ impl Sender for Config {
     }
 
     fn deliver<'a>(&'a self, attempt: Attempt<'a>) -> BoxFuture<'a, Result<String, SendError>> {
-        deliver(self, attempt.proxy, attempt.message, attempt.now, attempt.within).boxed()
+        deliver(self, attempt).boxed()
     }
 
     fn preview_text(&self, message: &Message) -> Result<String, SendError> {
@@ -104,13 +104,8 @@ impl Sender for Config {
 ///
 /// # Errors
 /// A number or a template is invalid, or a number was refused.
-pub async fn deliver(
-    config: &Config,
-    proxy: Option<&SecretValue>,
-    message: &Message,
-    now: WallTime,
-    within: Duration,
-) -> Result<String, SendError> {
+async fn deliver(config: &Config, attempt: Attempt<'_>) -> Result<String, SendError> {
+    let Attempt { proxy, message, now, within } = attempt;
     numbers::check(&config.to).map_err(SendError::permanent)?;
     let request = |to: &str| {
         let nonce = format!("{:032x}", rand::random::<u128>());

@@ -101,7 +101,7 @@ impl Sender for Config {
     }
 
     fn deliver<'a>(&'a self, attempt: Attempt<'a>) -> BoxFuture<'a, Result<String, SendError>> {
-        deliver(self, attempt.proxy, attempt.message, attempt.now, attempt.within).boxed()
+        deliver(self, attempt).boxed()
     }
 
     fn preview_text(&self, message: &Message) -> Result<String, SendError> {
@@ -115,13 +115,8 @@ impl Sender for Config {
 
 /// # Errors
 /// A number or a template is invalid, or numbers were refused. The message names them.
-pub async fn deliver(
-    config: &Config,
-    proxy: Option<&SecretValue>,
-    message: &Message,
-    now: WallTime,
-    within: Duration,
-) -> Result<String, SendError> {
+async fn deliver(config: &Config, attempt: Attempt<'_>) -> Result<String, SendError> {
+    let Attempt { proxy, message, now, within } = attempt;
     numbers::check(&config.to).map_err(SendError::permanent)?;
     let within = within.saturating_sub(SPARE);
     let (mainland, abroad) = numbers::by_template(&recipients::remaining(&config.to, &message.settled));

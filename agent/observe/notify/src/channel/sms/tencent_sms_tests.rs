@@ -153,7 +153,8 @@ async fn invalid_signatures_are_refused() {
     let refused = deliver_once(&wrong, &one, WITHIN).await.unwrap_err();
     assert!(!refused.retry && refused.reason.contains("AuthFailure.SignatureFailure"), "{refused}");
     let late = WallTime((test_server::now_s() - 400) * 1000);
-    let refused = deliver(&good, None, &one, late, WITHIN).await.unwrap_err();
+    let refused =
+        good.deliver(Attempt { message: &one, proxy: None, now: late, within: WITHIN }).await.unwrap_err();
     assert!(refused.reason.contains("AuthFailure.SignatureExpire"), "{refused}");
 }
 

@@ -78,7 +78,7 @@ impl Sender for Config {
     }
 
     fn deliver<'a>(&'a self, attempt: Attempt<'a>) -> BoxFuture<'a, Result<String, SendError>> {
-        deliver(self, attempt.proxy, attempt.message, attempt.within).boxed()
+        deliver(self, attempt).boxed()
     }
 
     fn preview_body(&self, _message: &Message, _now: WallTime) -> Result<Option<String>, SendError> {
@@ -130,12 +130,8 @@ pub fn classify(answer: &Answer) -> Result<String, SendError> {
 ///
 /// # Errors
 /// A number is invalid or was refused.
-pub async fn deliver(
-    config: &Config,
-    proxy: Option<&SecretValue>,
-    message: &Message,
-    within: Duration,
-) -> Result<String, SendError> {
+async fn deliver(config: &Config, attempt: Attempt<'_>) -> Result<String, SendError> {
+    let Attempt { proxy, message, within, .. } = attempt;
     numbers::check(&config.to).map_err(SendError::permanent)?;
     let request = |to: &str| Ok(request(config, message, to).through(proxy));
     numbers::send_each(&config.to, &message.settled, within, request, classify).await
