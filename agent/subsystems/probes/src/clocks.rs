@@ -2,13 +2,10 @@
 
 use crate::{Finding, NodeProbe, ProbeContext};
 use cluster_core::time::span;
-use futures::{FutureExt as _, future::BoxFuture};
+use futures::FutureExt as _;
 use holdfast_common::clock;
 use holdfast_peer::calls;
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 const NAME: &str = "clocks";
 const NODES_MAX: usize = 8;
@@ -16,12 +13,12 @@ const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
 /// Clocks that differ by more make times in logs and alerts misleading.
 const TOLERATED_MS: u64 = 1_000;
 
-pub const PROBE: NodeProbe =
-    NodeProbe { name: NAME, within: Duration::from_secs(3), hangs: "Other nodes don't answer.", run };
-
-fn run(context: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
-    async move { vec![probe(&context).await] }.boxed()
-}
+pub const PROBE: NodeProbe = NodeProbe {
+    name: NAME,
+    within: Duration::from_secs(3),
+    hangs: "Other nodes don't answer.",
+    run: |context| async move { vec![probe(&context).await] }.boxed(),
+};
 
 async fn probe(context: &ProbeContext) -> Finding {
     let live = context.live.borrow().clone();

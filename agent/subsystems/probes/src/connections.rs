@@ -10,7 +10,7 @@ use cluster_core::{
     membership::DialOutcome,
     time::span_of,
 };
-use futures::{FutureExt as _, future::BoxFuture};
+use futures::FutureExt as _;
 use holdfast_peer::dial::{DialFailure, try_agent};
 use holdfast_transport::{
     connect_error::ConnectError,
@@ -30,12 +30,12 @@ const CONNECTS_WITHIN: Duration = Duration::from_secs(2);
 const MEASURES_WITHIN: Duration = Duration::from_secs(5);
 const SLOW: Duration = Duration::from_millis(500);
 
-pub const PROBE: NodeProbe =
-    NodeProbe { name: NAME, within: crate::LONGEST, hangs: "The network doesn't answer.", run };
-
-fn run(context: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
-    async move { probe(&context).await }.boxed()
-}
+pub const PROBE: NodeProbe = NodeProbe {
+    name: NAME,
+    within: crate::LONGEST,
+    hangs: "The network doesn't answer.",
+    run: |context| async move { probe(&context).await }.boxed(),
+};
 
 async fn probe(context: &ProbeContext) -> Vec<Finding> {
     let live = context.live.borrow().clone();

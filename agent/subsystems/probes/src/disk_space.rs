@@ -1,8 +1,8 @@
 //! How much room the disk of `data_dir` has, for data and for new files.
 
 use crate::{Finding, NodeProbe, ProbeContext, thread};
-use futures::{FutureExt as _, future::BoxFuture};
-use std::{sync::Arc, time::Duration};
+use futures::FutureExt as _;
+use std::time::Duration;
 
 const NAME: &str = "disk space";
 /// With less the Raft log can't grow.
@@ -14,12 +14,8 @@ pub const PROBE: NodeProbe = NodeProbe {
     name: NAME,
     within: Duration::from_secs(3),
     hangs: "The file system of data_dir doesn't answer. Check its mount and `dmesg`.",
-    run,
+    run: |context| async move { vec![probe(&context).await] }.boxed(),
 };
-
-fn run(context: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
-    async move { vec![probe(&context).await] }.boxed()
-}
 
 async fn probe(context: &ProbeContext) -> Finding {
     let dir = context.identity.data_dir.clone();

@@ -2,12 +2,11 @@
 
 use crate::{Finding, NodeProbe, ProbeContext, thread};
 use cluster_core::time::span_of;
-use futures::{FutureExt as _, future::BoxFuture};
+use futures::FutureExt as _;
 use holdfast_common::files;
 use std::{
     io::{self, Write as _},
     path::Path,
-    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -20,12 +19,8 @@ pub const PROBE: NodeProbe = NodeProbe {
     name: NAME,
     within: Duration::from_secs(5),
     hangs: "The disk of data_dir hangs. Check its controller, its mount and `dmesg`.",
-    run,
+    run: |context| async move { vec![probe(&context).await] }.boxed(),
 };
-
-fn run(context: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
-    async move { vec![probe(&context).await] }.boxed()
-}
 
 async fn probe(context: &ProbeContext) -> Finding {
     let dir = context.identity.data_dir.clone();

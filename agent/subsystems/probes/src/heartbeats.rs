@@ -2,18 +2,18 @@
 
 use crate::{Finding, NodeProbe, ProbeContext};
 use cluster_core::time::span_of;
-use futures::{FutureExt as _, future::BoxFuture};
+use futures::FutureExt as _;
 use holdfast_node::snapshot::LiveState;
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 const NAME: &str = "heartbeats";
 
-pub const PROBE: NodeProbe =
-    NodeProbe { name: NAME, within: Duration::from_secs(1), hangs: "The agent hangs. Restart it.", run };
-
-fn run(context: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
-    async move { vec![probe(&context)] }.boxed()
-}
+pub const PROBE: NodeProbe = NodeProbe {
+    name: NAME,
+    within: Duration::from_secs(1),
+    hangs: "The agent hangs. Restart it.",
+    run: |context| async move { vec![probe(&context)] }.boxed(),
+};
 
 fn probe(context: &ProbeContext) -> Finding {
     let live = context.live.borrow().clone();

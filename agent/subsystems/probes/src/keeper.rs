@@ -2,13 +2,13 @@
 
 use crate::{Finding, NodeProbe, ProbeContext, thread};
 use cluster_core::{any_error::AnyError, ledger::InstanceState};
-use futures::{FutureExt as _, future::BoxFuture};
+use futures::FutureExt as _;
 use holdfast_guard::{
     keeper::state::State as KeeperState,
     state::{self, Phase, State},
     sys::ProcessId,
 };
-use std::{collections::BTreeSet, path::Path, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, path::Path, time::Duration};
 
 const NAME: &str = "keeper and guards";
 
@@ -16,12 +16,8 @@ pub const PROBE: NodeProbe = NodeProbe {
     name: NAME,
     within: Duration::from_secs(3),
     hangs: "The disk of data_dir hangs. Check its mount and `dmesg`.",
-    run,
+    run: |context| async move { vec![probe(&context).await] }.boxed(),
 };
-
-fn run(context: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
-    async move { vec![probe(&context).await] }.boxed()
-}
 
 struct Processes {
     keeper: Option<ProcessId>,

@@ -6,10 +6,10 @@ use cluster_core::{
     ledger::{NodeState, Role},
     time::span_of,
 };
-use futures::{FutureExt as _, future::BoxFuture};
+use futures::FutureExt as _;
 use holdfast_common::clock;
 use holdfast_guard::page::PageReader;
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 const NAME: &str = "lease";
 
@@ -17,12 +17,8 @@ pub const PROBE: NodeProbe = NodeProbe {
     name: NAME,
     within: Duration::from_secs(2),
     hangs: "The disk of data_dir hangs. Check its mount and `dmesg`.",
-    run,
+    run: |context| async move { vec![probe(&context).await] }.boxed(),
 };
-
-fn run(context: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
-    async move { vec![probe(&context).await] }.boxed()
-}
 
 async fn probe(context: &ProbeContext) -> Finding {
     let me = context.identity.node;

@@ -1,11 +1,10 @@
 //! Whether this agent answers for the cluster's names, and whether the host's own resolver asks it.
 
 use crate::{Finding, NodeProbe, ProbeContext, thread};
-use futures::{FutureExt as _, future::BoxFuture};
+use futures::FutureExt as _;
 use holdfast_node::directory;
 use std::{
     net::{IpAddr, SocketAddr, ToSocketAddrs as _},
-    sync::Arc,
     time::Duration,
 };
 use tokio::time::timeout;
@@ -13,12 +12,12 @@ use tokio::time::timeout;
 const NAME: &str = "cluster names";
 pub const RESOLVES_WITHIN: Duration = Duration::from_secs(2);
 
-pub const PROBE: NodeProbe =
-    NodeProbe { name: NAME, within: Duration::from_secs(5), hangs: "The agent is overloaded.", run };
-
-fn run(context: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
-    async move { vec![probe(&context).await] }.boxed()
-}
+pub const PROBE: NodeProbe = NodeProbe {
+    name: NAME,
+    within: Duration::from_secs(5),
+    hangs: "The agent is overloaded.",
+    run: |context| async move { vec![probe(&context).await] }.boxed(),
+};
 
 async fn probe(context: &ProbeContext) -> Finding {
     let Some(server) = context.identity.dns else {

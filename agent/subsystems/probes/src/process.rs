@@ -2,14 +2,13 @@
 
 use crate::{Finding, NodeProbe, ProbeContext, thread};
 use cluster_core::time::span_of;
-use futures::{FutureExt as _, future::BoxFuture};
+use futures::FutureExt as _;
 use holdfast_common::children;
 use holdfast_guard::sys;
 use std::{
     io,
     path::Path,
     process::{Command, Stdio},
-    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -23,12 +22,8 @@ pub const PROBE: NodeProbe = NodeProbe {
     name: NAME,
     within: Duration::from_secs(5),
     hangs: "No program can be started in time. Check the host's load, its memory and the disk of /usr.",
-    run,
+    run: |context| async move { vec![probe(&context).await] }.boxed(),
 };
-
-fn run(context: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
-    async move { vec![probe(&context).await] }.boxed()
-}
 
 async fn probe(context: &ProbeContext) -> Finding {
     let exe = context.exe.clone();

@@ -2,13 +2,12 @@
 
 use crate::{Finding, NodeProbe, ProbeContext, thread};
 use cluster_core::{ledger::Probe as Check, time::span_of};
-use futures::{FutureExt as _, future::BoxFuture};
+use futures::FutureExt as _;
 use holdfast_common::addresses::host_of;
 use holdfast_transport::resolve::name_servers;
 use std::{
     collections::BTreeSet,
     net::{IpAddr, ToSocketAddrs as _},
-    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -21,12 +20,8 @@ pub const PROBE: NodeProbe = NodeProbe {
     name: NAME,
     within: Duration::from_secs(5),
     hangs: "The resolver hangs. Check /etc/resolv.conf and the name servers in it.",
-    run,
+    run: |context| async move { probe(&context).await }.boxed(),
 };
-
-fn run(context: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
-    async move { probe(&context).await }.boxed()
-}
 
 async fn probe(context: &ProbeContext) -> Vec<Finding> {
     let own = rustix::system::uname().nodename().to_string_lossy().into_owned();

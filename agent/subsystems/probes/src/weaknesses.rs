@@ -2,9 +2,9 @@
 
 use crate::{Finding, NodeProbe, ProbeContext, thread};
 use cluster_core::{ledger::Role, recovery::placement::LEASE_ABILITY, text::Text, weakness::Weakness};
-use futures::{FutureExt as _, future::BoxFuture};
+use futures::FutureExt as _;
 use holdfast_guard::host::Host;
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 const NAME: &str = "kernel features";
 
@@ -12,12 +12,8 @@ pub const PROBE: NodeProbe = NodeProbe {
     name: NAME,
     within: Duration::from_secs(3),
     hangs: "The host is overloaded. Look at `top` and `dmesg`.",
-    run,
+    run: |context| async move { probe(&context).await }.boxed(),
 };
-
-fn run(context: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
-    async move { probe(&context).await }.boxed()
-}
 
 async fn probe(context: &ProbeContext) -> Vec<Finding> {
     let profile = context.read(|ledger| Some(ledger.nodes.get(&context.identity.node)?.profile.clone()));

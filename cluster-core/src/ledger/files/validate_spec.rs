@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     ledger::{
-        Hook, Ledger, RejectionReason, WorkloadSpec,
+        Hook, Ledger, RejectionReason, Storage, WorkloadSpec,
         apply::reject,
         validate::{Checked, ensure},
         workloads::validate_runtime::{check_hook, is_text},
@@ -81,11 +81,11 @@ fn overlap(spec: &WorkloadSpec, path: &str) -> Option<Text> {
     if let Some(file) = directories().find(|directory| spec.files.contains_key(*directory)) {
         return Some(files::INSIDE_FILE.with(&[&file]));
     }
-    let restored = spec
-        .storage
-        .snapshots()
-        .map(|data| data.path.as_str())
-        .or(spec.storage.roles().map(|roles| roles.path))?;
+    let restored = match &spec.storage {
+        Storage::Snapshots(data) | Storage::Volume { snapshots: Some(data), .. } => &data.path,
+        Storage::Servers(servers) => servers.roles().path,
+        _ => return None,
+    };
     directories().chain([path]).any(|directory| directory == restored).then(|| files::INSIDE_DATA.text())
 }
 

@@ -92,7 +92,9 @@ pub fn choose(
     let is_uniform = pinned.is_none()
         && !ledger.maintenance.covers(workload)
         && place == DataPlace::Anywhere
-        && found.is_some_and(|w| !w.spec.storage.has_snapshots() && !w.spec.storage.has_servers())
+        && found.is_some_and(|w| {
+            matches!(w.spec.storage, Storage::None | Storage::Volume { snapshots: None, .. })
+        })
         && found.is_some_and(|w| w.spec.driver.unit().is_none());
     if let Some(why) = loads.refused(workload).filter(|_| is_uniform) {
         return Err(why);

@@ -12,7 +12,7 @@ use cluster_core::{
     any_error::format_err,
     database::{Database, volume::last_node_of},
     ids::NodeId,
-    ledger::{Hooks, Ledger, NodeState, WorkloadSpec},
+    ledger::{Hooks, Ledger, NodeState, ServerSpec, Storage, WorkloadSpec},
     recovery::{placement::is_candidate, places::fulfils},
     time::span_of,
 };
@@ -58,13 +58,11 @@ pub fn without_past_adoption(ledger: &Ledger, spec: &WorkloadSpec) -> WorkloadSp
     let mut spec = spec.clone();
     let has_begun = Database::named(ledger, &spec.name)
         .is_some_and(|known| known.roles.primary.is_some() || known.roles.system.is_some());
-    if let Some(database) = spec.storage.postgresql_mut().filter(|_| has_begun) {
-        database.from = None;
-    }
-    if let Some((volume, node)) =
-        spec.storage.volume_mut().zip(ledger.workloads.get(&spec.name).and_then(last_node_of))
-    {
-        volume.from = Some(ledger.node_name(node));
+    let last_node = ledger.workloads.get(&spec.name).and_then(last_node_of);
+    match (&mut spec.storage, last_node) {
+        (Storage::Servers(ServerSpec::Postgresql(database)), _) if has_begun => database.from = None,
+        (Storage::Volume { volume, .. }, Some(node)) => volume.from = Some(ledger.node_name(node)),
+        _ => {}
     }
     spec
 }
