@@ -187,6 +187,7 @@ impl Ledger {
             Body::RestoreOrdered { name, index, snapshot } => {
                 self.restore_ordered(entry, name, *index, snapshot.as_deref())
             }
+            Body::RestoreCancelled { name } => self.snapshot_restore_cancelled(entry, name),
             Body::RunDue { name, at, runs } => self.run_due(entry, name, *at, *runs),
 
             Body::Placed { .. } => self.placed(entry, body),

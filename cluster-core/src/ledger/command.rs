@@ -342,6 +342,10 @@ pub enum Body {
         /// `None`: the newest one at this moment.
         snapshot: Option<String>,
     },
+    /// Withdraws the orders to restore the workload's instances. A database has `RoleChange::RestoreCancelled`.
+    RestoreCancelled {
+        name: String,
+    },
     /// Orders a node to get ready for an instance that is about to move there.
     PreparationOrdered {
         workload: String,

@@ -22,7 +22,7 @@ impl Body {
             },
             Self::HostExamined { found, .. } if found.needs_level_6() => 6,
 
-            Self::BackupPasswordChanged { .. } | Self::LevelRaised => 6,
+            Self::BackupPasswordChanged { .. } | Self::LevelRaised | Self::RestoreCancelled { .. } => 6,
             Self::ActionRecorded { .. }
             | Self::AgentState { .. }
             | Self::AgentStops { .. }

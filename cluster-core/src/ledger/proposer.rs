@@ -115,6 +115,7 @@ impl Body {
             | Self::SnapshotsGone { .. }
             | Self::StoreTakenOver { .. }
             | Self::BackupPasswordChanged { .. }
+            | Self::RestoreCancelled { .. }
             | Self::RestoreOrdered { .. }
             | Self::AlertingApplied { .. }
             | Self::AlertPosted { .. }

@@ -33,6 +33,7 @@ mod rehearsals;
 pub mod rejoin;
 pub mod relations;
 pub mod reservations;
+mod restores;
 mod runs;
 pub mod slot_needs;
 #[cfg(test)]

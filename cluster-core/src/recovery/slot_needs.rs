@@ -8,7 +8,7 @@
 use super::{
     jobs, maintenance, obstacles, placement, places,
     planned_stops::{BeforeMove, before_move},
-    relations,
+    relations, restores,
 };
 use crate::{
     database::volume::{Volume, service::Demand, users},
@@ -17,6 +17,7 @@ use crate::{
         DataPlace, Failure, FailureState, InstanceState, JobLimit, Kind, Ledger, Lost, Mark, Node, NodeState,
         Placement, Reload, Restore, Role, Slot, Subject, Wait, Workload,
     },
+    text::catalogue,
     text::{
         Text,
         catalogue::{instances, records, volumes},
@@ -180,6 +181,8 @@ pub fn need(ledger: &Ledger, workload: &Workload, index: u32) -> Need {
         Need::Place | Need::Restore | Need::Retry { .. } => users::awaited_by(ledger, workload),
         _ => None,
     };
+    let starts = matches!(need, Need::Place | Need::Restore | Need::Retry { .. });
+    let awaited = awaited.or_else(|| starts.then(|| restores::awaited_by(ledger, workload))?);
     awaited.map_or(need, |other| Need::AwaitWorkload(other.spec.name.clone()))
 }
 
@@ -206,6 +209,10 @@ fn placed(ledger: &Ledger, workload: &Workload, index: u32, slot: &Slot, placeme
     let generation = placement.generation;
     if relations::loses_volume(ledger, workload, placement) {
         return Need::CallBack { generation, reason: volumes::VOLUME_MOVES.text() };
+    }
+    if let Some(restored) = restores::restored_beside(ledger, workload) {
+        let reason = catalogue::relations::RESTORED_BESIDE.with(&[&restored.spec.name]);
+        return Need::CallBack { generation, reason };
     }
     if let Some(reason) = why_it_cannot_start(ledger, workload, placement) {
         return Need::CallBack { generation, reason };

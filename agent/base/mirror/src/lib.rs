@@ -5,6 +5,7 @@ mod changes;
 mod contents;
 mod copy;
 mod estimate;
+pub mod exchange;
 pub mod marks;
 mod unchanged;
 mod walk;

@@ -34,10 +34,6 @@ pub enum Error {
     NestedMount(PathBuf),
     #[error("{0} contains the images of volumes; choose another directory")]
     ContainsImages(PathBuf),
-    #[error(
-        "another disk is mounted below the volume at {0}, so the directory can't be replaced; roll the change back"
-    )]
-    DiskBelow(PathBuf),
     #[error("{path} leads to {target}, which can't be replicated; name another directory in data.also")]
     LeadsToSystem { path: PathBuf, target: PathBuf },
     #[error("{path} in data.also overlaps {other} on this host; keep only one of them")]

@@ -105,8 +105,7 @@ pub(crate) fn rename_durably(from: &Path, to: &Path) -> Result<(), Error> {
 
 /// Renames a file or a directory to a name that is free, and returns that name.
 pub(crate) fn keep_aside(path: &Path) -> Result<PathBuf, Error> {
-    let mut names = (1..u32::MAX).map(|number| with_suffix(path, &format!(".kept-{number}")));
-    let kept = names.find(|name| fs::symlink_metadata(name).is_err()).expect("no directory is that full");
+    let kept = holdfast_mirror::exchange::name_for_kept(path);
     rename_durably(path, &kept)?;
     crate::say(format_args!("{} is kept as {}", path.display(), kept.display()));
     Ok(kept)

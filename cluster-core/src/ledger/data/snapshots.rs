@@ -12,7 +12,7 @@ use crate::{
     limits::{DATA_LINKS_MAX, SENTENCE_BYTES, clip},
     text::{
         Text,
-        catalogue::{events, records, rejections, relations},
+        catalogue::{databases, events, records, rejections, relations},
     },
     time::WallTime,
 };
@@ -77,6 +77,25 @@ impl Ledger {
         slot.placement.iter_mut().for_each(|placement| placement.evict(&records::DATA_RESTORED.text()));
         self.retry_unrecoverable(name);
         self.operator_event(entry, name, events::RESTORE_ORDERED.with(&[&name, &id]));
+        Ok(Reply::Done)
+    }
+
+    /// An instance that is carrying out the order is stopped. Its host undoes a replacement that isn't complete.
+    pub(in crate::ledger) fn snapshot_restore_cancelled(&mut self, entry: &Entry<'_>, name: &str) -> Outcome {
+        let slots = &mut self.workload_mut(name)?.slots;
+        if slots.values().all(|slot| slot.restoring.is_none()) {
+            return Err(reject(RejectionReason::NotWanted, databases::NO_RESTORE.with(&[&name])));
+        }
+        let summary = databases::RESTORE_CANCELLED.with(&[&name]);
+        for slot in slots.values_mut() {
+            let Some(order) = slot.restoring.take() else { continue };
+            slot.restore_failed = true;
+            slot.ordered_at = entry.now;
+            if let Some(placement) = slot.placement.as_mut().filter(|placed| placed.restore == Some(order)) {
+                placement.evict(&summary);
+            }
+        }
+        self.operator_event(entry, name, summary);
         Ok(Reply::Done)
     }
 

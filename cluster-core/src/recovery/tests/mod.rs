@@ -22,6 +22,7 @@ mod projects;
 mod quarantine;
 mod relations;
 mod reloads;
+mod restores;
 mod secrets;
 mod updates;
 

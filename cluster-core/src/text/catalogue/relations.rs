@@ -92,4 +92,6 @@ templates! {
         workload, and apply it on {0}, or with --keep-data to use the snapshot"
         "{0} 上的交还在此快照之前已经开始，因此 Compose 可能有更新的数据。请删除此工作负载，然后在 {0} 上应用，\
         或用 --keep-data 应用以使用该快照"
+    4935 RESTORED_BESIDE "it may use the files of {0}, which are being restored"
+        "它可能在使用 {0} 的文件，而这些文件正在恢复"
 }

@@ -426,4 +426,7 @@ templates! {
         missing voters. If one has a leader, only {0} is cut off."
         "请在每台能访问的主机上运行 `holdfast status`。如果都没有领导者，请启动缺失的投票节点。如果有主机有领导者，\
         则只是 {0} 被隔离。"
+    2180 RESTORE_WAITS "a snapshot will replace the data of {0} at its next start; `holdfast backup cancel {0}` \
+        prevents that"
+        "{0} 下次启动时，其数据将被快照替换；`holdfast backup cancel {0}` 可以取消"
 }

@@ -15,7 +15,11 @@ use holdfast_common::{
     mounts::{self, volume::BYTES_PER_INODE},
     user::User,
 };
-use holdfast_mirror::{Mirror, Pass, summarize};
+use holdfast_mirror::{
+    Mirror, Pass,
+    exchange::{IN_MOUNT_POINT, exchange_content, name_for_kept},
+    summarize,
+};
 use std::{
     fs::{self, File, Permissions},
     io,
@@ -144,17 +148,19 @@ pub(super) struct Return {
     /// Where the source is mounted.
     point: PathBuf,
     staging: Staging,
+    /// The disk that is mounted below the source. It stays, and gets the files. `staging` has a path through it.
+    disk: Option<File>,
     mirror: Mirror,
 }
 
 impl Return {
     pub(super) fn begin(run: &RunDirectory, source: PathBuf, point: &Path) -> Result<Self, Error> {
-        if mounts::sources_at(point).iter().any(|source| *source != run.disk()) {
-            return Err(Error::DiskBelow(point.to_owned()));
-        }
-        let staging = Staging::create(point)?;
+        let disk = mount::open_disk_below(run, point)?;
+        let name = format!("{IN_MOUNT_POINT}-copy");
+        let inside = disk.as_ref().map(|disk| host::path_of(disk).join(&name));
+        let staging = Staging::create(inside.unwrap_or_else(|| host::with_suffix(point, &name)))?;
         host::check_space(&staging.path, space_for(summarize(&source)?))?;
-        Ok(Self { source, point: point.to_owned(), staging, mirror: Mirror::default() })
+        Ok(Self { source, point: point.to_owned(), staging, disk, mirror: Mirror::default() })
     }
 
     fn target(&self) -> PathBuf {
@@ -167,23 +173,29 @@ impl Return {
         holdfast_common::kernel::sync_tree(&self.staging.directory).at("sync", &self.staging.path)
     }
 
-    /// Replaces the mount by the copy, and keeps the directory that was below the mount.
+    /// Replaces the mount by the copy, and keeps the files that were below the mount.
     pub(super) fn finish(&self, run: &RunDirectory) -> Result<(), Error> {
+        if let Some(disk) = self.disk.as_ref().map(host::path_of) {
+            let kept = exchange_content(&disk, &self.target(), name_for_kept(&disk.join(IN_MOUNT_POINT)))?;
+            if let Some(name) = kept.as_deref().and_then(Path::file_name) {
+                say(format_args!("the disk's former files are kept in {}", self.point.join(name).display()));
+            }
+            return mount::detach_at(run, &self.point);
+        }
         mount::detach_at(run, &self.point)?;
         keep_if_filled(&self.point)?;
         host::rename_durably(&self.target(), &self.point)
     }
 }
 
-/// A directory beside the service's that only root can enter. It is removed with what it still has.
+/// A directory on the file system of the service's that only root can enter. It is removed with what it still has.
 struct Staging {
     path: PathBuf,
     directory: File,
 }
 
 impl Staging {
-    fn create(beside: &Path) -> Result<Self, Error> {
-        let path = host::with_suffix(beside, ".holdfast-copy");
+    fn create(path: PathBuf) -> Result<Self, Error> {
         if_exists(fs::remove_dir_all(&path)).at("remove", &path)?;
         fs::DirBuilder::new().mode(0o700).create(&path).at("create", &path)?;
         let flags = libc::O_DIRECTORY | libc::O_NOFOLLOW;

@@ -54,6 +54,25 @@ pub fn detach_at(run: &RunDirectory, point: &Path) -> Result<(), Error> {
     Ok(())
 }
 
+/// The root of the disk that the volume covers at this point, if there is one.
+pub fn open_disk_below(run: &RunDirectory, point: &Path) -> Result<Option<File>, Error> {
+    let sources = mounts::sources_at(point);
+    let covering = sources.iter().rev().take_while(|source| **source == run.disk()).count();
+    if covering == sources.len() {
+        return Ok(None);
+    }
+    // Only this thread loses the volume's mount. The open directory stays usable when its namespace ends.
+    let uncover = || {
+        // SAFETY: numbers only.
+        checked(unsafe { libc::unshare(libc::CLONE_NEWNS) })?;
+        change(Path::new("/"), libc::MS_REC | libc::MS_PRIVATE)?;
+        (0..covering).try_for_each(|_| detach(point))?;
+        File::open(point)
+    };
+    let opened = std::thread::scope(|scope| scope.spawn(uncover).join());
+    opened.unwrap_or_else(|panic| std::panic::resume_unwind(panic)).map(Some).at("open the disk at", point)
+}
+
 /// A new connection of FUSE. It is mounted nowhere, so nothing is left when its processes are killed.
 pub struct FuseMount {
     /// The end that answers requests.

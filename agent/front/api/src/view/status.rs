@@ -300,9 +300,13 @@ impl ApiView<'_> {
         }
     }
 
-    /// Reports data without a new snapshot. Without one, its instance may not start on another node either.
+    /// Reports data without a new snapshot. Without one, its instance may not start on another node either. Also notes a
+    /// restore that waits for a start.
     fn check_backups(&self, workloads: &[v1::Workload], verdict: &mut Verdict) {
         for workload in workloads {
+            if workload.stopped && workload.instances.iter().any(|instance| instance.awaits_restore) {
+                verdict.reasons.push(status::RESTORE_WAITS.with(&[&workload.name]));
+            }
             for (instance, why) in
                 workload.instances.iter().filter_map(|i| Some((i, i.backup_error.as_ref()?)))
             {

@@ -93,9 +93,15 @@ fn check_accepted(accept_loss: bool) -> Result<(), Status> {
 }
 
 pub async fn maintain(api: &Api, call: &Call, message: &v1::MaintainDatabaseRequest) -> Result<(), Status> {
+    let name = &message.name;
     let change = match message.task() {
         v1::DatabaseTask::Unspecified => return Err(errors::invalid("NO_TASK", "name the task")),
         v1::DatabaseTask::TestRestore => RoleChange::ArchiveOrdered(ArchiveOrder::Test),
+        v1::DatabaseTask::CancelRestore
+            if api.backend.read(|ledger| Database::named(ledger, name).is_none()) =>
+        {
+            return api.write(call, || Ok(Body::RestoreCancelled { name: name.clone() })).await.map(drop);
+        }
         v1::DatabaseTask::CancelRestore => RoleChange::RestoreCancelled,
         v1::DatabaseTask::RotatePassword => RoleChange::RotationOrdered,
         v1::DatabaseTask::FinishUpgrade => RoleChange::UpgradeFinished,
@@ -107,9 +113,7 @@ pub async fn maintain(api: &Api, call: &Call, message: &v1::MaintainDatabaseRequ
             ));
         }
     };
-    api.write(call, || Ok(Body::RoleChanged { name: message.name.clone(), change: change.clone() }))
-        .await
-        .map(drop)
+    api.write(call, || Ok(Body::RoleChanged { name: name.clone(), change: change.clone() })).await.map(drop)
 }
 
 pub async fn verify(api: &Api, call: &Call, workload: &v1::Workload) -> Result<(), Status> {

@@ -1,4 +1,4 @@
-//! Waits for the restore that replaces the data of a database, or cancels it.
+//! Orders or cancels a restore that replaces a workload's data, and waits for that of a database.
 
 use super::archive;
 use crate::{
@@ -14,18 +14,17 @@ use crate::{
 };
 use holdfast_proto::v1::{DatabaseTask, PlanAction, RestoreWorkloadRequest, Workload};
 
-/// Also for a workload that is no database. Returns it with the order.
+/// Returns the workload with the order.
 pub async fn begin(
     client: &CliClient,
     workload: &Workload,
     request: RestoreWorkloadRequest,
 ) -> Result<Workload, CliError> {
     let name = or_dash(&workload.name);
-    let advice = match workload.database {
-        Some(_) => format!("To keep the present data, run `holdfast backup cancel {name}` now"),
-        None => "The replaced data is kept".to_owned(),
-    };
-    interruption::announce(format!("The restore continues, and will replace the data of {name}. {advice}."));
+    interruption::announce(format!(
+        "The restore continues, and will replace the data of {name}. To keep the present data, run `holdfast backup \
+         cancel {name}` now."
+    ));
     Ok(client.restore_workload(request).await?.workload.unwrap_or_default())
 }
 
@@ -69,7 +68,15 @@ pub enum Source {
 
 pub async fn cancel(session: &Session, client: &CliClient, name: &str) -> Result<(), CliError> {
     let workload = order(client, name, DatabaseTask::CancelRestore).await?;
-    session.changed(&workload, PlanAction::Update, |_| {
-        format!("The restore is cancelled. {} keeps its data.\n", or_dash(name))
-    })
+    let name = or_dash(name);
+    let result = if workload.database.is_some() {
+        format!("{name} keeps its data.")
+    } else if workload.stopped {
+        format!("The next start of {name} uses the data that it has now.")
+    } else {
+        format!(
+            "{name} keeps its data, unless its host had just finished: `holdfast workload logs {name}` shows that."
+        )
+    };
+    session.changed(&workload, PlanAction::Update, |_| format!("The restore is cancelled. {result}\n"))
 }

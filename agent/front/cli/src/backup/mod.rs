@@ -52,7 +52,7 @@ pub enum BackupCommand {
     /// Put a snapshot in the place of a workload's data, or return a database to a point in time
     #[command(after_help = "The replaced data is kept beside the directory.")]
     Restore(RestoreArgs),
-    /// End a database's restore in place, if it hasn't replaced any data yet
+    /// End a restore, if it hasn't replaced the data yet
     Cancel { workload: String },
     /// Restore the newest backup of a database's archive on one host, start it, check it, and remove it again
     Test { workload: String },

@@ -81,7 +81,8 @@ pub async fn restore(session: &Session, client: &CliClient, args: RestoreArgs) -
         let when = if workload.stopped { "at its next start" } else { "as soon as it has stopped" };
         session.answer(&workload, |_| {
             format!(
-                "The data of {name} is replaced by {which} {when}; holdfast workload logs {name} shows the progress.\n"
+                "The data of {name} is replaced by {which} {when}; holdfast workload logs {name} shows the progress, and \
+                 holdfast backup cancel {name} ends the restore.\n"
             )
         })?;
         return Ok(0);
@@ -216,7 +217,7 @@ fn outcome(workload: &Workload, index: u32, before: u64, has_begun: bool) -> Opt
     let is_new = instance.generation.is_some_and(|new| new > before);
     match (instance.state(), &instance.node) {
         (InstanceState::Running | InstanceState::Completed, _) if is_new && instance.restore_failed => {
-            failed("the restore has failed, so it runs with its earlier data")
+            failed("the restore has failed or was cancelled, so it runs with its earlier data")
         }
         (InstanceState::Running | InstanceState::Completed, Some(node)) if is_new => Some(Ok(or_dash(node))),
         _ if !has_begun => None,

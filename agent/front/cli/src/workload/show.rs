@@ -74,6 +74,9 @@ fn instance(instance: &Instance, single: bool, view: RenderContext) -> String {
     if let Some(backup) = &instance.backup {
         out.push_str(&format!(", snapshot {}", ago(backup.taken_at.as_ref(), view)));
     }
+    if instance.awaits_restore {
+        out.push_str(", a restore is ordered");
+    }
     if !instance.left.is_empty() {
         out.push_str(", went on without newer data");
     }

@@ -3,6 +3,7 @@
 use super::{Directory, access, record::Record};
 use crate::{DataError, Settings, output};
 use cluster_core::ids::Generation;
+use holdfast_mirror::exchange::remove_tree;
 use rustix::fs::{Mode, OFlags};
 use std::{
     ffi::OsStr,
@@ -50,7 +51,7 @@ impl Directory {
                 && holdfast_common::kernel::sync_tree(&target).is_ok())
         };
         let (complete, surplus) = if copy().unwrap_or(false) { (beside, kept) } else { (kept, beside) };
-        let _stays = fs::remove_dir_all(surplus);
+        let _stays = remove_tree(&surplus);
         complete
     }
 
@@ -74,7 +75,7 @@ impl Directory {
     }
 
     /// All copies, the oldest first.
-    fn copy_paths(&self) -> Vec<PathBuf> {
+    pub(super) fn copy_paths(&self) -> Vec<PathBuf> {
         let pattern = self.own_path(false, "replaced-");
         let (Some(parent), Some(start)) = (pattern.parent(), pattern.file_name()) else { return Vec::new() };
         let names = fs::read_dir(parent).into_iter().flatten().flatten().map(|entry| entry.file_name());
@@ -144,7 +145,7 @@ impl Directory {
         copies.retain(is_saved);
         let old = copies.len().saturating_sub(KEPT);
         for (copy, _) in discarded.iter().chain(&copies[..old]) {
-            match fs::remove_dir_all(copy) {
+            match remove_tree(copy) {
                 Ok(()) => output::print(&format!("removed the older copy {}", copy.display())),
                 Err(error) => {
                     output::print(&format!("can't remove the older copy {}: {error}", copy.display()))

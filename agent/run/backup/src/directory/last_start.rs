@@ -71,7 +71,12 @@ pub(crate) fn around<T>(
     settings: &Settings,
     prepare: impl FnOnce() -> Result<T, DataError>,
 ) -> Result<T, DataError> {
-    repair_record(settings, &Directory::find(settings)?)?;
+    let directory = Directory::find(settings)?;
+    if directory.is_interrupted() {
+        // The lock undoes the unfinished restore.
+        directory.lock()?;
+    }
+    repair_record(settings, &directory)?;
     let prepared = prepare()?;
     if let Err(error) = remember(settings, &Directory::find(settings)?) {
         output::print(&format!("can't remember this start with {}: {error}", settings.path));

@@ -1,15 +1,16 @@
-//! The data directory, and how its content is replaced.
+//! The data directory and its lock.
 //!
-//! An ordinary directory is replaced as a whole, by renames beside it. A mount point can't be renamed, and what is
-//! beside it is on another file system. So there the entries are moved, and Holdfast's own ones begin with
-//! `.holdfast-`. The same holds for a file system that is mounted inside the data directory: it stays where it is.
+//! Holdfast's own files are beside it. What is beside a mount point is on another file system, so there they are inside, and
+//! begin with `.holdfast-`. The same holds for a file system that is mounted inside the data directory.
 
 pub(super) mod access;
 mod copies;
 pub(super) mod last_start;
 pub(super) mod links;
 pub(super) mod record;
+mod replace;
 pub(super) mod walk;
+mod writers;
 
 use crate::{DataError, Settings};
 use access::Access;
@@ -199,9 +200,9 @@ impl Directory {
         chown(&self.path, Some(uid), Some(gid)).map_err(DataError::io("change the owner of", &self.path))
     }
 
-    /// Only one backup or restore of a directory runs at a time.
+    /// Only one backup or restore of a directory runs at a time. A replacement that an earlier one has begun is undone.
     pub fn lock(&self) -> Result<Work, DataError> {
-        let path = self.own_path(true, "work");
+        let path = Work::path_of(self);
         let until = Instant::now() + BUSY_FOR;
         loop {
             match DirBuilder::new().mode(0o700).create(&path) {
@@ -223,7 +224,8 @@ impl Directory {
             }
             let inode = |about: io::Result<fs::Metadata>| about.map(|about| about.ino()).ok();
             if inode(fs::metadata(&path)) == inode(lock.metadata()) {
-                let work = Work { path, lock };
+                self.undo_interrupted()?;
+                let work = Work { path, lock, directory: self.clone() };
                 work.clear()
                     .map_err(DataError::io("remove what an interrupted restore left in", &work.path))?;
                 return Ok(work);
@@ -236,103 +238,6 @@ impl Directory {
         let about = statvfs(&work.path).map_err(|errno| DataError::io("read", &work.path)(errno.into()))?;
         let free = about.f_bavail.saturating_mul(about.f_frsize);
         Ok(if about.f_blocks == 0 { u64::MAX } else { free })
-    }
-
-    /// Puts `new`, which is on the directory's file system, in the place of the data, and the same for file systems inside
-    /// the directory. Returns where the replaced data is, if there was any.
-    pub fn replace(
-        &self,
-        new: &Path,
-        inner: &[(Self, PathBuf)],
-        record: &Record,
-    ) -> Result<Option<PathBuf>, DataError> {
-        for new in inner.iter().map(|(_, new)| new.as_path()).chain([new]) {
-            // restic doesn't wait until the disk has the data.
-            File::open(new).and_then(|new| sync_tree(&new)).map_err(DataError::io("sync", new))?;
-        }
-        let kept = self.name_for_kept();
-        if self.is_mount || !self.inner.is_empty() {
-            let before = self.record();
-            self.write_record(&record.during_restore())?;
-            for (directory, new) in inner {
-                let kept = directory.name_for_kept();
-                directory.replace_entries(new, &kept, before.as_ref())?;
-                let _has_data = fs::remove_dir(&kept);
-            }
-            self.replace_entries(new, &kept, before.as_ref())?;
-            self.write_record(record)?;
-        } else {
-            record.write(new, &self.record_file())?;
-            self.exchange(new, &kept).map_err(DataError::io("replace", &self.path))?;
-        }
-        sync_parent(&self.path)
-            .map_err(|error| DataError::io("sync", &self.path)(io::Error::other(error.to_string())))?;
-        // Fails if there is data in it.
-        Ok(Some(kept).filter(|kept| kept.exists() && fs::remove_dir(kept).is_err()))
-    }
-
-    /// A kill at any moment leaves all data: either the old or the new directory in its place, and the other one
-    /// beside it.
-    fn exchange(&self, new: &Path, kept: &Path) -> io::Result<()> {
-        if !self.path.exists() {
-            return fs::rename(new, &self.path);
-        }
-        fs::rename(new, kept)?;
-        match renameat_with(CWD, kept, CWD, &self.path, RenameFlags::EXCHANGE) {
-            Ok(()) => Ok(()),
-            // Not every file system can exchange names, such as NFS.
-            Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => {
-                fs::rename(kept, new)?;
-                fs::rename(&self.path, kept)?;
-                fs::rename(new, &self.path)
-            }
-            Err(errno) => {
-                fs::rename(kept, new)?;
-                Err(errno.into())
-            }
-        }
-    }
-
-    /// `before` is the record of the replaced data. Only marked data is removed later.
-    fn replace_entries(&self, new: &Path, kept: &Path, before: Option<&Record>) -> Result<(), DataError> {
-        DirBuilder::new()
-            .mode(0o700)
-            .create(kept)
-            .and_then(|()| Access::of(&fs::metadata(&self.path)?).remember(&File::open(kept)?))
-            .and_then(|()| self.move_entries(&self.path, new, kept))
-            .map_err(DataError::io("replace the content of", &self.path))?;
-        if let Some(before) = before {
-            let _stays = before.write(kept, Path::new(""));
-        }
-        Ok(())
-    }
-
-    /// Moves the entries of `dir` to `kept`, and those of `new` to `dir`. Mount points stay, with what is in them.
-    fn move_entries(&self, dir: &Path, new: &Path, kept: &Path) -> io::Result<()> {
-        let mut on_the_way = Vec::new();
-        for name in self.entries(dir)? {
-            let path = dir.join(&name);
-            if !self.holds_mount(&path) {
-                fs::rename(path, kept.join(name))?;
-            } else if !self.inner.contains(&path) {
-                on_the_way.push(name);
-            }
-        }
-        for name in self.entries(new)? {
-            let path = dir.join(&name);
-            if !self.holds_mount(&path) {
-                fs::rename(new.join(name), path)?;
-            }
-        }
-        for name in on_the_way {
-            let (dir, new, kept) = (dir.join(&name), new.join(&name), kept.join(&name));
-            for missing in [&new, &kept].into_iter().filter(|path| !path.exists()) {
-                fs::create_dir(missing)?;
-                copy_owner(&dir, missing)?;
-            }
-            self.move_entries(&dir, &new, &kept)?;
-        }
-        copy_owner(new, dir)
     }
 }
 
@@ -352,9 +257,14 @@ pub(crate) fn copy_owner(from: &Path, to: &Path) -> io::Result<()> {
 pub(crate) struct Work {
     pub path: PathBuf,
     pub lock: File,
+    directory: Directory,
 }
 
 impl Work {
+    fn path_of(directory: &Directory) -> PathBuf {
+        directory.own_path(true, "work")
+    }
+
     pub fn clear(&self) -> io::Result<()> {
         for entry in fs::read_dir(&self.path)? {
             let entry = entry?;
@@ -370,6 +280,10 @@ impl Work {
 
 impl Drop for Work {
     fn drop(&mut self) {
+        // An undo that has failed needs these files when it is repeated.
+        if self.directory.is_interrupted() {
+            return;
+        }
         // What is left is removed before the next restore.
         let _left = self.clear().and_then(|()| fs::remove_dir(&self.path));
     }

@@ -10,7 +10,7 @@ use cluster_core::{
     time::WallTime,
 };
 use rustix::{
-    fs::{XattrFlags, getxattr, setxattr},
+    fs::{XattrFlags, getxattr, removexattr, setxattr},
     io::Errno,
 };
 use serde::{Deserialize, Serialize};
@@ -105,6 +105,14 @@ impl Record {
         let found: InFile = serde_json::from_slice(&fs::read(file).ok()?).ok()?;
         let inode = fs::metadata(directory).ok()?.ino();
         (found.inode == inode).then_some(found.record)
+    }
+
+    pub fn remove(directory: &Path, file: &Path) -> Result<(), DataError> {
+        match removexattr(directory, ATTRIBUTE) {
+            Err(Errno::NODATA | Errno::OPNOTSUPP) => fs::remove_file(file),
+            other => other.map_err(Into::into),
+        }
+        .map_err(DataError::io("remove the record of", directory))
     }
 
     pub fn write(&self, directory: &Path, file: &Path) -> Result<(), DataError> {

@@ -12,7 +12,7 @@ pub(crate) struct Entry {
 }
 
 /// `root` and everything below it. Symbolic links aren't followed. The walk continues after an error.
-pub(crate) fn walk(root: &Path) -> impl Iterator<Item = io::Result<Entry>> {
+pub(crate) fn walk(root: &Path) -> impl Iterator<Item = io::Result<Entry>> + use<> {
     let mut pending = vec![root.to_owned()];
     std::iter::from_fn(move || pending.pop().map(|path| visit(path, &mut pending)))
 }

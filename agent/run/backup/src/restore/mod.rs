@@ -120,6 +120,7 @@ pub fn restore(settings: &Settings, snapshot: Option<&str>) -> Result<Restored, 
         let (workload, path) = (settings.workload.clone(), directory.path);
         return Err(DataError::NotMounted { workload, path, mount_point });
     }
+    directory.check_no_writer()?;
     let mut listing = restic.listing()?;
     let repository = restic.repository.to_text();
     if let Some(id) = snapshot {

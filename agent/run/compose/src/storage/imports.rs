@@ -237,8 +237,7 @@ pub const fn space_for(files: DirectorySummary) -> u64 {
 
 /// Renames a file or a directory to `PATH.kept-N`, and returns that.
 pub fn keep_aside(path: &Path) -> Result<PathBuf, Error> {
-    let mut candidates = (1_u64..).map(|number| path.with_added_extension(format!("kept-{number}")));
-    let kept = candidates.find(|kept| fs::symlink_metadata(kept).is_err()).expect("some name is free");
+    let kept = holdfast_mirror::exchange::name_for_kept(path);
     fs::rename(path, &kept).at("rename", path)?;
     Ok(kept)
 }

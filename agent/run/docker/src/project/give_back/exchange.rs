@@ -5,18 +5,19 @@ use holdfast_common::size::size;
 use holdfast_compose::{
     Error as ProjectError,
     config::Request,
-    storage::{is_empty, keep_aside, sync},
+    storage::{keep_aside, sync},
 };
-use holdfast_mirror::{Context as _, Entry, marks, mirror};
+use holdfast_mirror::{
+    Context as _,
+    exchange::{self, IN_MOUNT_POINT},
+    marks, mirror,
+};
 use std::{
     collections::BTreeMap,
     fs, io,
-    os::unix::fs::{MetadataExt as _, chown},
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
-
-/// A mount point can't be renamed, so its new and its former content get directories in it, whose names begin with this.
-const IN_MOUNT_POINT: &str = ".holdfast";
 
 const OVERRIDE_FILES: [&str; 4] = [
     "compose.override.yaml",
@@ -165,53 +166,14 @@ fn staging_inside(mount_point: &Path) -> PathBuf {
 /// Replaces the entries of a directory by those of its staged copy. Returns where the former ones are, if it had any.
 fn exchange_content(directory: &Path, staged: &Path) -> Result<Option<PathBuf>, ProjectError> {
     let is_inside = staged.starts_with(directory);
-    let move_entries = |from: &Path, to: &Path| -> Result<(), ProjectError> {
-        for name in Entry::existing(from)?.names()? {
-            // Earlier give-backs have kept these, and an adoption may have copied them in.
-            if !is_inside || !name.to_string_lossy().starts_with(IN_MOUNT_POINT) {
-                fs::rename(from.join(&name), to.join(&name)).at("rename", &from.join(&name))?;
-            }
-        }
-        Ok(())
-    };
     let former =
         if is_inside { directory.join(IN_MOUNT_POINT) } else { directory.with_added_extension("holdfast") };
-    fs::create_dir_all(&former).at("create", &former)?;
-    // An interrupted give-back has left its files here.
-    if !is_empty(&former)? {
-        keep_aside(&former)?;
-        fs::create_dir(&former).at("create", &former)?;
-    }
-    move_entries(directory, &former)?;
-    let kept = if fs::remove_dir(&former).is_ok() { None } else { Some(keep_aside(&former)?) };
-    move_entries(staged, directory)?;
-    let about = fs::metadata(staged).at("read", staged)?;
-    chown(directory, Some(about.uid()), Some(about.gid()))
-        .and_then(|()| fs::set_permissions(directory, about.permissions()))
-        .at("set the owner and mode of", directory)?;
-    fs::remove_dir_all(staged).at("remove", staged)?;
-    sync(directory)?;
-    Ok(kept)
+    Ok(exchange::exchange_content(directory, staged, exchange::name_for_kept(&former))?)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_content_of_a_mount_point_is_exchanged_and_kept() {
-        let disk = tempfile::tempdir().unwrap();
-        let (disk, staged) = (disk.path(), staging_inside(disk.path()));
-        fs::write(disk.join("table"), "1").unwrap();
-        for (number, text) in [(1, "2"), (2, "3")] {
-            fs::create_dir(&staged).unwrap();
-            fs::write(staged.join("table"), text).unwrap();
-            let kept = exchange_content(disk, &staged).unwrap().unwrap();
-            assert_eq!(fs::read_to_string(disk.join("table")).unwrap(), text);
-            assert_eq!(fs::read_to_string(kept.join("table")).unwrap(), number.to_string());
-            assert_eq!(fs::read_dir(disk).unwrap().count(), number + 1);
-        }
-    }
 
     #[test]
     fn a_destination_with_a_mount_in_it_or_without_room_is_refused() {
