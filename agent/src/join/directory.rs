@@ -38,7 +38,10 @@ impl Staging {
                 format!("{} belongs to {who}; run this as that user", data_dir.display()),
             ));
         }
-        files::create_dir(data_dir).map_err(|error| failed(format!("{error}; run this as root")))?;
+        files::create_dir(data_dir).map_err(|error| match me {
+            0 => failed(error),
+            _ => refused(Reason::WrongHost, format!("{error}; run this as root")),
+        })?;
         files::create_dir(&data_dir.join(JOINING)).map_err(failed)?;
         match DirLock::take(&data_dir.join(JOINING).join("command")) {
             Ok(command) => Ok(Self { data_dir: data_dir.to_owned(), _command: command }),

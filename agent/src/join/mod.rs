@@ -115,9 +115,9 @@ async fn ask(consequence: &str, is_agreed: bool) -> Result<(), CliError> {
     match confirm::yes_or_no("Join?").await? {
         Some(true) => Ok(()),
         Some(false) => Err(CliError::Declined("nothing was changed".into())),
-        None => {
-            Err(CliError::Usage("nobody can be asked here, so nothing was changed; add --yes to join".into()))
-        }
+        None => Err(CliError::NobodyToAsk(
+            "nobody can be asked here, so nothing was changed; add --yes to join".into(),
+        )),
     }
 }
 

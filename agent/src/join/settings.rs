@@ -139,7 +139,10 @@ impl Settings {
         let file = self.file.canonicalize().unwrap_or_else(|_| self.file.clone());
         let dir = file.ancestors().skip(1).find(|dir| dir.exists()).unwrap_or(Path::new("."));
         rustix::fs::access(dir, rustix::fs::Access::WRITE_OK).map_err(|error| {
-            failed(format!("{} can't be written: {error}; run this as root", file.display()))
+            refused(
+                Reason::WrongHost,
+                format!("{} can't be written: {error}; run this as root", file.display()),
+            )
         })
     }
 }

@@ -135,7 +135,8 @@ impl<'a> Target<'a> {
             (None, None) => None,
         };
         let peers = Peers::new(tls);
-        let (seed, theirs) = self.ask(&peers, &dir.identity, false).await?.map_err(failed)?;
+        let (seed, theirs) =
+            self.ask(&peers, &dir.identity, false).await?.map_err(|why| refused(Reason::NotDone, why))?;
         check_own_address(&config)?;
         check_announced(&peers, &seed, &theirs).await?;
         if self.settings.token.is_none()
@@ -224,6 +225,9 @@ async fn enrol(config: &AgentConfig, node: &StoredIdentity, token: &Token) -> Re
         Ok(Err(error)) if matches!(&error, first_certificate::CertificateError::Refused(why) if why.has(rejections::HOST_NAME_TAKEN)) =>
         {
             return Err(name_taken(&error.to_string()));
+        }
+        Ok(Err(error @ first_certificate::CertificateError::Refused(_))) => {
+            return Err(refused(Reason::BadInput, error));
         }
         Ok(Err(error)) => return Err(failed(error)),
         Err(_) => {

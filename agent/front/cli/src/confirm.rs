@@ -63,6 +63,7 @@ pub async fn is_name_typed(question: &str, cluster: &str) -> Result<Option<bool>
 /// As [`is_name_typed`], and no answer is an error. `danger` says why scripts need `--yes`.
 pub async fn type_name(question: &str, cluster: &str, danger: &str) -> Result<bool, CliError> {
     let question = format!("{question} Type the cluster's name ({}) to begin: ", clean(cluster));
-    let unasked = || CliError::Usage(format!("{danger}, and nobody can be asked here; add --yes to begin"));
+    let unasked =
+        || CliError::NobodyToAsk(format!("{danger}, and nobody can be asked here; add --yes to begin"));
     is_name_typed(&question, cluster).await?.ok_or_else(unasked)
 }

@@ -16,6 +16,9 @@ pub enum CliError {
     /// An argument is wrong.
     #[error("{0}")]
     Usage(String),
+    /// A question can't be asked, so the command needs `--yes`.
+    #[error("{0}")]
+    NobodyToAsk(String),
     /// A configuration file or a variable is wrong.
     #[error("{0}")]
     Config(#[from] ConfigError),
@@ -89,10 +92,19 @@ impl CliError {
         Self::Other(error.into())
     }
 
+    /// For an error of a file that the command creates.
+    #[must_use]
+    pub fn of_new_file(error: &std::io::Error, message: String) -> Self {
+        match error.kind() {
+            std::io::ErrorKind::AlreadyExists => Self::Failed(Reason::Exists, message),
+            _ => Self::Other(AnyError::msg(message)),
+        }
+    }
+
     #[must_use]
     pub fn exit_code(&self) -> u8 {
         match self {
-            Self::Usage(_) => EXIT_USAGE,
+            Self::Usage(_) | Self::NobodyToAsk(_) => EXIT_USAGE,
             Self::JobFailed { exit_code, .. } => exit_code
                 .and_then(|code| u8::try_from(code).ok())
                 .filter(|code| *code != 0)

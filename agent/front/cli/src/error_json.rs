@@ -8,6 +8,8 @@ use super::{
 use serde::Serialize;
 use tonic::Code;
 
+const SERIALIZES: &str = "strings can always be serialized";
+
 #[derive(Serialize)]
 struct Answer<'a> {
     error: Failure<'a>,
@@ -30,15 +32,22 @@ enum AnyReason<'a> {
     OfCommand(Reason),
 }
 
-/// Prints the error on standard error. With `json` also on standard output, unless that has an answer already.
+/// Prints the error on standard error. With `json`, its object goes to standard output. If that has an answer already, the
+/// object of a reason is the last line of standard error.
 pub fn report(error: &CliError, json: bool) {
     if error.is_silent() {
         return;
     }
     eprintln!("holdfast: {}", message(error));
-    if json && is_answer(error) && !session::has_printed() {
+    if !json || !is_answer(error) {
+        return;
+    }
+    let answer = answer(error);
+    if !session::has_printed() {
         // It is no further error if the reader has ended.
-        let _ = session::print(&format!("{}\n", render(error)));
+        let _ = session::print(&format!("{}\n", serde_json::to_string_pretty(&answer).expect(SERIALIZES)));
+    } else if answer.error.reason.is_some() {
+        eprintln!("{}", serde_json::to_string(&answer).expect(SERIALIZES));
     }
 }
 
@@ -59,7 +68,7 @@ fn is_answer(error: &CliError) -> bool {
         || !matches!(code(error), "no_agent" | "unavailable")
 }
 
-fn render(error: &CliError) -> String {
+fn answer(error: &CliError) -> Answer<'_> {
     let (cause, request_id) = match client_error(error) {
         Some(ClientError::Unclear { cause, id }) => (Some(&**cause), Some(id.as_str())),
         cause => (cause, None),
@@ -67,10 +76,10 @@ fn render(error: &CliError) -> String {
     let reason = match (error, cause) {
         (_, Some(ClientError::Refused { word, .. })) => word.as_deref().map(AnyReason::OfAgent),
         (CliError::Failed(reason, _), _) => Some(AnyReason::OfCommand(*reason)),
+        (CliError::NobodyToAsk(_), _) => Some(AnyReason::OfCommand(Reason::ConfirmationNeeded)),
         _ => None,
     };
-    let error = Failure { code: code(error), reason, message: message(error), request_id };
-    serde_json::to_string_pretty(&Answer { error }).expect("strings can always be serialized")
+    Answer { error: Failure { code: code(error), reason, message: message(error), request_id } }
 }
 
 fn client_error(error: &CliError) -> Option<&ClientError> {
@@ -125,6 +134,10 @@ mod tests {
     use super::*;
     use serde_json::{Value, json};
 
+    fn render(error: &CliError) -> String {
+        serde_json::to_string(&answer(error)).unwrap()
+    }
+
     fn refused(code: Code, word: &str) -> ClientError {
         let reason = holdfast_proto::ErrorReason::from_word(word);
         ClientError::Refused {
@@ -163,6 +176,8 @@ mod tests {
             refusal,
             json!({ "code": "failed", "reason": "DATA_AT_RISK", "message": "no", "request_id": null })
         );
+        let unasked = printed(CliError::NobodyToAsk("no".to_owned()));
+        assert_eq!([&unasked["code"], &unasked["reason"]], ["usage", "CONFIRMATION_NEEDED"]);
         let other = printed(CliError::other(std::io::Error::other("no")));
         assert_eq!(other, json!({ "code": "failed", "reason": null, "message": "no", "request_id": null }));
     }

@@ -7,7 +7,7 @@ use crate::{
 use clap::{Args, Subcommand};
 use cluster_core::any_error::Context as _;
 use holdfast_certificates::{authority::Authority, credentials};
-use holdfast_common::{clock, files, lock::DirLock};
+use holdfast_common::{StorageError, clock, files, lock::DirLock};
 use holdfast_config::{duration::milliseconds, local_agent, names::check_name, passphrase_in};
 use holdfast_proto::v1::{GetAccessRequest, ReplaceAuthorityRequest, ReplaceAuthorityResponse};
 use std::path::{Path, PathBuf};
@@ -153,8 +153,11 @@ fn make(data_dir: &Path, cluster: &str, passphrase: Option<&str>) -> Result<Auth
     }
     std::fs::create_dir_all(data_dir).with_context(|| format!("can't create {}", data_dir.display()))?;
     // The agent would go on without the authority.
-    let _lock = DirLock::take(data_dir).map_err(|_| {
-        failure!(WrongState, "this host's agent runs; stop it first (`systemctl stop holdfast`)")
+    let _lock = DirLock::take(data_dir).map_err(|error| match error {
+        StorageError::InUse { .. } => {
+            failure!(WrongState, "this host's agent runs; stop it first (`systemctl stop holdfast`)")
+        }
+        other => CliError::other(other),
     })?;
     files::create_dir(&dir).map_err(CliError::other)?;
     let authority = Authority::generate(cluster, clock::wall()).map_err(CliError::other)?;

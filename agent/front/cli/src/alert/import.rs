@@ -7,7 +7,6 @@ use crate::{
     session::{Session, print},
     text::{clean, count},
 };
-use cluster_core::any_error::format_err;
 use holdfast_config::alertmanager::{Note, Secrets, translate};
 use serde::Serialize;
 use std::{
@@ -50,7 +49,10 @@ pub fn run(session: &Session, file: &Path, out: Option<&Path>) -> Result<u8, Cli
     }
     if let Some(out) = out {
         let failed = |error: io::Error| {
-            CliError::Other(format_err!("{}: {error}; choose another file with --out", out.display()))
+            CliError::of_new_file(
+                &error,
+                format!("{}: {error}; choose another file with --out", out.display()),
+            )
         };
         write_private(out, translation.text.as_bytes()).map_err(failed)?;
     }
@@ -93,7 +95,7 @@ fn write_private(path: &Path, text: &[u8]) -> io::Result<()> {
             }
             old.take(HEADING.len() as u64).read_to_end(&mut start)?;
             if !start.is_empty() && start != HEADING {
-                return Err(io::Error::other("it has other content"));
+                return Err(io::Error::new(io::ErrorKind::AlreadyExists, "it has other content"));
             }
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}

@@ -46,7 +46,7 @@ pub async fn discard(
             Some(true) => {}
             Some(false) => return Err(CliError::Declined(format!("{} was not discarded", left.id))),
             None => {
-                return Err(CliError::Usage(format!(
+                return Err(CliError::NobodyToAsk(format!(
                     "data is given up for good, and nobody can be asked here; add --yes to discard {}",
                     left.id
                 )));

@@ -8,7 +8,7 @@ use super::{
 use crate::{
     client::CliClient,
     confirm,
-    error::{CliError, failure},
+    error::{CliError, Reason, failure},
     session::Session,
     text::{absolute, or_dash},
     workload::{progress, state, transfers::Reporter},
@@ -23,6 +23,8 @@ use std::time::{Duration, Instant};
 const POLL: Duration = Duration::from_millis(500);
 /// A failure that is older than the order is over after this time, at the latest.
 const BEGINS_WITHIN: Duration = Duration::from_secs(10);
+/// A restore that takes longer may be waiting for a process that only the operator can stop.
+const ADVICE_AFTER: Duration = Duration::from_secs(20);
 
 #[derive(Clone, Debug, Args, PartialEq, Eq)]
 pub struct RestoreArgs {
@@ -91,14 +93,23 @@ pub async fn restore(session: &Session, client: &CliClient, args: RestoreArgs) -
         return in_place::finish(session, client, &workload, &which, Source::Snapshot).await.map(|()| 0);
     }
     let (before, ordered_at) = (generation(&workload, index), Instant::now());
-    let mut has_begun = false;
+    let (mut has_begun, mut advice_at) = (false, Some(ordered_at + ADVICE_AFTER));
     let mut transfers = Reporter::start();
     let place = loop {
         has_begun |= generation(&workload, index) > before || ordered_at.elapsed() > BEGINS_WITHIN;
         match outcome(&workload, index, before, has_begun) {
             Some(Ok(place)) => break place,
-            Some(Err(why)) => return Err(progress::failed(client, &workload.name, why).await),
+            Some(Err(why)) => {
+                let reason = state::interruption(&workload).map_or(Reason::NotDone, |_| Reason::Superseded);
+                return Err(progress::failed(client, &workload.name, reason, why).await);
+            }
             None => tokio::time::sleep(POLL).await,
+        }
+        if advice_at.take_if(|at| *at <= Instant::now()).is_some() {
+            eprintln!(
+                "{name} is down during the restore. `holdfast workload logs {name}` shows whether it waits for another \
+                 process, and `holdfast backup cancel {name}` ends it."
+            );
         }
         transfers.report(client, &workload).await;
         workload = client.follow_workload(&workload.name).await?;
@@ -146,7 +157,7 @@ async fn restore_archive(
             Some(true) => {}
             Some(false) => return Err(CliError::Declined(format!("{name} was not restored"))),
             None => {
-                return Err(CliError::Usage(format!(
+                return Err(CliError::NobodyToAsk(format!(
                     "this replaces the data of {name}, and nobody can be asked here; add --yes, or --as NAME for a copy"
                 )));
             }
@@ -217,7 +228,9 @@ fn outcome(workload: &Workload, index: u32, before: u64, has_begun: bool) -> Opt
     let is_new = instance.generation.is_some_and(|new| new > before);
     match (instance.state(), &instance.node) {
         (InstanceState::Running | InstanceState::Completed, _) if is_new && instance.restore_failed => {
-            failed("the restore has failed or was cancelled, so it runs with its earlier data")
+            Some(Err(format!(
+                "the restore of {name} has failed or was cancelled; `holdfast workload logs {name}` shows which data it runs with"
+            )))
         }
         (InstanceState::Running | InstanceState::Completed, Some(node)) if is_new => Some(Ok(or_dash(node))),
         _ if !has_begun => None,

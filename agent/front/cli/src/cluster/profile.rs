@@ -42,8 +42,10 @@ pub async fn change(session: &Session, client: &CliClient, target: &str) -> Resu
     if state.change.is_none() && state.profile == target {
         return session.changed(&state, action, describe);
     }
-    let reason = state.refusal.as_deref().unwrap_or("another profile was ordered meanwhile");
-    Err(CliError::Failed(Reason::NotDone, or_dash(reason)))
+    Err(match &state.refusal {
+        Some(refusal) => CliError::Failed(Reason::NotDone, or_dash(refusal)),
+        None => CliError::Failed(Reason::Superseded, "another profile was ordered meanwhile".to_owned()),
+    })
 }
 
 /// Waits until no change to `target` is in progress.

@@ -146,7 +146,7 @@ pub async fn drain(
                 return Err(CliError::Failed(Reason::DataAtRisk, what));
             }
             if remaining.all_stay(&node) {
-                return Err(CliError::Failed(Reason::NotDone, remaining.advice(&name)));
+                return Err(CliError::Failed(Reason::DataAtRisk, remaining.advice(&name)));
             }
         }
         tokio::time::sleep(POLL).await;

@@ -38,7 +38,9 @@ impl Successors {
                     "{0} doesn't run on another node: {why}. Keep {node} on, since it has the data; see holdfast workload show {0}",
                     or_dash(name)
                 );
-                return Err(workload::progress::failed(client, name, message).await);
+                return Err(
+                    workload::progress::failed(client, name, crate::Reason::NotHealthy, message).await
+                );
             }
         }
         for name in &self.with_route {

@@ -189,7 +189,7 @@ async fn ask(
     let unasked = || {
         let what = "a recovery leaves nodes behind, and nobody can be asked here; add --yes to begin it, and --off \
                     with the nodes that are switched off";
-        CliError::Usage(what.into())
+        CliError::NobodyToAsk(what.into())
     };
     let lost: Vec<String> = found.members.iter().filter(|m| !m.reachable).map(|m| m.name.clone()).collect();
     let off = if off.is_empty() && !lost.is_empty() {

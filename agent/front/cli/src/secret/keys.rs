@@ -7,7 +7,6 @@ use crate::{
     session::{Session, print},
     text::or_dash,
 };
-use cluster_core::any_error::format_err;
 use holdfast_common::files;
 use holdfast_proto::v1::{ExportSecretKeysRequest, ImportSecretKeysRequest};
 use std::{
@@ -25,8 +24,9 @@ pub async fn export(session: &Session, path: &Path) -> Result<(), CliError> {
     if is_standard_input(path) {
         return print(&fetch().await?);
     }
-    let failed =
-        |error: io::Error| CliError::Other(format_err!("{}: {error}; name a new file", path.display()));
+    let failed = |error: io::Error| {
+        CliError::of_new_file(&error, format!("{}: {error}; name a new file", path.display()))
+    };
     // First, so that the cluster doesn't note an export that has no file.
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(path).map_err(failed)?;
     let written = async {

@@ -223,7 +223,7 @@ pub async fn wait(
                 "it isn't done yet, and goes on{problems}; see `holdfast workload show {}`",
                 or_dash(name)
             );
-            return Err(super::progress::failed(client, name, message).await);
+            return Err(super::progress::failed(client, name, crate::Reason::NotHealthy, message).await);
         }
         tokio::time::sleep(if copies { POLL * 10 } else { POLL }).await;
     }

@@ -111,7 +111,16 @@ async fn wait(client: &CliClient, moving: &Moving) -> Result<Vec<String>, CliErr
         let workload = client.follow_workload(&moving.name).await?;
         match moving.state(&workload) {
             State::Done(places) => return Ok(places),
-            State::Failed(why) => return Err(progress::failed(client, &workload.name, why).await),
+            State::Failed(why) => {
+                let reason = match super::state::interruption(&workload) {
+                    Some(_) => Reason::Superseded,
+                    None if workload.instances.iter().any(|instance| instance.keeps_failing) => {
+                        Reason::NotHealthy
+                    }
+                    None => Reason::NotDone,
+                };
+                return Err(progress::failed(client, &workload.name, reason, why).await);
+            }
             State::UnderWay => {}
         }
         if let Some(why) = departure.why_it_stays(&workload, |i| moving.is_old(i), Instant::now()) {

@@ -174,8 +174,8 @@ impl Progress {
 }
 
 /// The error of a wait that prints no progress, with the output of the instance that has failed.
-pub async fn failed(client: &CliClient, workload: &str, message: String) -> CliError {
-    Progress::new(workload).explain(client, CliError::Failed(Reason::NotHealthy, message)).await
+pub async fn failed(client: &CliClient, workload: &str, reason: Reason, message: String) -> CliError {
+    Progress::new(workload).explain(client, CliError::Failed(reason, message)).await
 }
 
 fn has_failed(instance: &Instance) -> bool {

@@ -62,7 +62,7 @@ impl Prune {
         match confirm::yes_or_no("Apply the files, and delete these workloads?").await? {
             Some(true) => Ok(()),
             Some(false) => Err(CliError::Declined("nothing was applied or deleted".into())),
-            None => Err(CliError::Usage(
+            None => Err(CliError::NobodyToAsk(
                 "nothing was applied or deleted, as nobody can be asked here; add --yes to delete these workloads".into(),
             )),
         }

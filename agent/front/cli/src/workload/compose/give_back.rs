@@ -51,8 +51,10 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
     let unchanged = |error: &dyn std::fmt::Display| {
         failure!(NotDone, "{shown} wasn't given back: {}", clean(&error.to_string()))
     };
+    let incomplete =
+        |why: AnyError| failure!(DataAtRisk, "{shown} wasn't given back: {}", clean(&format!("{why}")));
     let data = Path::new(spec.data_directory().unwrap_or_default());
-    check_data(&workload, &project, data).map_err(|why| unchanged(&why))?;
+    check_data(&workload, &project, data).map_err(incomplete)?;
     let addresses = Vec::from_iter(spec.addresses.iter().map(|address| address.ip));
     let mut give_back = GiveBack::prepare(&request, project.clone(), &name, data, &addresses)
         .await
@@ -90,7 +92,7 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
     if stopped.spec != workload.spec {
         return Err(resume(&"it has been changed meanwhile"));
     }
-    check_data(&stopped, &project, data).map_err(|why| unchanged(&why))?;
+    check_data(&stopped, &project, data).map_err(incomplete)?;
     for kept in give_back.finish(&node).map_err(|error| resume(&error))? {
         eprintln!("holdfast: the earlier files are kept in {}", clean(&kept.to_string_lossy()));
     }
