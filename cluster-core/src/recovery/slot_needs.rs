@@ -17,10 +17,9 @@ use crate::{
         DataPlace, Failure, FailureState, InstanceState, JobLimit, Kind, Ledger, Lost, Mark, Node, NodeState,
         Placement, Reload, Restore, Role, Slot, Subject, Wait, Workload,
     },
-    text::catalogue,
     text::{
         Text,
-        catalogue::{instances, records, volumes},
+        catalogue::{self, instances, records, volumes},
     },
     time::WallTime,
 };

@@ -251,7 +251,7 @@ fn copy_attributes(source: &Entry, target: &Path) -> io::Result<()> {
     Ok(rustix::fs::utimensat(CWD, target, &times, AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
-fn copy_extended_attributes(source: &Path, target: &Path) -> io::Result<()> {
+pub(crate) fn copy_extended_attributes(source: &Path, target: &Path) -> io::Result<()> {
     let names = attribute_names(source)?;
     // A security module labels each new file, and doesn't permit the removal of its label.
     for surplus in attribute_names(target)?

@@ -1,9 +1,9 @@
 //! Replaces the entries of a directory that can't be renamed as a whole, such as a mount point.
 
-use crate::{Context as _, Error, if_exists};
+use crate::{Context as _, Error, copy::copy_extended_attributes, if_exists};
 use rustix::fs::{IFlags, Mode, OFlags, ioctl_getflags, ioctl_setflags};
 use std::{
-    ffi::OsStr,
+    ffi::{OsStr, OsString},
     fs::{self, File},
     io,
     os::unix::{
@@ -106,30 +106,36 @@ pub fn name_for_kept(path: &Path) -> PathBuf {
     names.find(|name| fs::symlink_metadata(name).is_err()).expect("some name is free")
 }
 
-/// Gives `directory` the entries, the owner and the mode of `staged`, which is removed. The former entries move to the new
+/// Gives `directory` the entries and the access rights of `staged`, which is removed. The former entries move to the new
 /// directory `kept`, which is returned if there were any. After an error, `directory` has its former entries.
 pub fn exchange_content(directory: &Path, staged: &Path, kept: PathBuf) -> Result<Option<PathBuf>, Error> {
-    let mut renames = Renames::default();
-    for (from, to) in [(directory, kept.as_path()), (staged, directory)] {
-        for entry in fs::read_dir(from).at("list", from)? {
-            let name = entry.at("list", from)?.file_name();
-            // Earlier exchanges have kept these, and an adoption may have copied them in.
-            if !kept.starts_with(directory) || !name.as_bytes().starts_with(IN_MOUNT_POINT.as_bytes()) {
-                renames.push(from.join(&name), to.join(&name));
-            }
-        }
-    }
     let about = fs::metadata(staged).at("read", staged)?;
+    let names_in = |path: &Path| -> Result<Vec<_>, Error> {
+        let entries = fs::read_dir(path).and_then(|all| all.map(|entry| Ok(entry?.file_name())).collect());
+        entries.at("list", path)
+    };
+    let new = names_in(staged)?;
     fs::create_dir(&kept).at("create", &kept)?;
+    let is_own = |name: &OsString| {
+        kept.starts_with(directory) && name.as_bytes().starts_with(IN_MOUNT_POINT.as_bytes())
+    };
+    let (staying, former): (Vec<_>, Vec<_>) = names_in(directory)?.into_iter().partition(is_own);
+    let mut renames = Renames::default();
+    former.iter().for_each(|name| renames.push(directory.join(name), kept.join(name)));
+    // An adoption may have copied in what an earlier exchange has kept.
+    for name in new.iter().filter(|name| !staying.contains(name)) {
+        renames.push(staged.join(name), directory.join(name));
+    }
     let exchanged = renames.run();
     let has_entries = fs::remove_dir(&kept).is_err();
     exchanged?;
     chown(directory, Some(about.uid()), Some(about.gid()))
+        .and_then(|()| copy_extended_attributes(staged, directory))
         .and_then(|()| fs::set_permissions(directory, about.permissions()))
         .at("set the owner and mode of", directory)?;
     fs::remove_dir_all(staged).at("remove", staged)?;
     File::open(directory)
-        .and_then(|directory| rustix::fs::syncfs(directory).map_err(Into::into))
+        .and_then(|directory| holdfast_common::kernel::sync_tree(&directory))
         .at("sync", directory)?;
     Ok(has_entries.then_some(kept))
 }

@@ -70,6 +70,20 @@ fn the_content_of_a_mount_point_is_exchanged_and_kept() {
 }
 
 #[test]
+fn the_directory_gets_the_attributes_and_the_replaced_data_of_its_copy() {
+    let place = tempfile::tempdir().unwrap();
+    let disk = filled(place.path().join("disk"), &[".holdfast.kept-1"], "of the disk");
+    let staged = filled(disk.join(".holdfast-copy"), &[".holdfast.kept-1", ".holdfast-replaced-1"], "copied");
+    for (path, name) in [(&disk, "user.former"), (&staged, "user.present")] {
+        rustix::fs::setxattr(path, name, b"1", rustix::fs::XattrFlags::empty()).unwrap();
+    }
+    assert_eq!(exchange_content(&disk, &staged, disk.join(".holdfast.kept-2")).unwrap(), None);
+    assert_eq!(Vec::from_iter(files_in(&disk).into_values()), ["copied", "of the disk"]);
+    let has = |name| rustix::fs::getxattr(&disk, name, &mut [0_u8; 8][..]).is_ok();
+    assert_eq!(["user.former", "user.present"].map(has), [false, true]);
+}
+
+#[test]
 #[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 fn locked_files_are_exchanged_and_removed() {
     let place = tempfile::tempdir().unwrap();

@@ -68,9 +68,6 @@ pub enum DataError {
     NoData {
         path: PathBuf,
     },
-    OpenForWriting {
-        path: PathBuf,
-    },
     NoSnapshot {
         repository: Text,
         wanted: String,
@@ -165,7 +162,6 @@ impl ToText for DataError {
             Self::Unreadable { path, cause } => backups::UNREADABLE
                 .with(&[path, &cause.as_ref().map_or_else(|| backups::NO_CAUSE.text(), ToText::to_text)]),
             Self::NoData { path } => backups::NO_DATA.with(&[&path.display()]),
-            Self::OpenForWriting { path } => backups::OPEN_FOR_WRITING.with(&[&path.display()]),
             Self::NoSnapshot { repository, wanted } => backups::NO_SNAPSHOT.with(&[repository, wanted]),
             Self::NoGeneration { path, generation } => {
                 backups::NO_GENERATION.with(&[&path.display(), generation])

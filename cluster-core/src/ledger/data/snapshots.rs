@@ -93,6 +93,8 @@ impl Ledger {
             slot.ordered_at = entry.now;
             if let Some(placement) = slot.placement.as_mut().filter(|placed| placed.restore == Some(order)) {
                 placement.evict(&summary);
+                // The host may have marked the restored snapshot as the newest one already.
+                slot.backup.get_or_insert_default().ordered_at = Some(entry.now);
             }
         }
         self.operator_event(entry, name, summary);

@@ -71,6 +71,7 @@ fn a_cancel_stops_the_download() {
     }
     play.commit(cancel());
     assert!(placement(&play, "db").unwrap().evicted.is_some());
+    assert!(play.ledger.slot("db", 0).unwrap().backup.as_ref().unwrap().ordered_at.is_some());
     play.run(3_000);
     assert_eq!(placement(&play, "db").unwrap().restore, None);
     assert!(placement(&play, "worker").is_some() && play.ledger.failures.is_empty());

@@ -176,7 +176,9 @@ impl Return {
     /// Replaces the mount by the copy, and keeps the files that were below the mount.
     pub(super) fn finish(&self, run: &RunDirectory) -> Result<(), Error> {
         if let Some(disk) = self.disk.as_ref().map(host::path_of) {
-            let kept = exchange_content(&disk, &self.target(), name_for_kept(&disk.join(IN_MOUNT_POINT)))?;
+            // Snapshots leave out such a name.
+            let former = disk.join(format!("{IN_MOUNT_POINT}-former"));
+            let kept = exchange_content(&disk, &self.target(), name_for_kept(&former))?;
             if let Some(name) = kept.as_deref().and_then(Path::file_name) {
                 say(format_args!("the disk's former files are kept in {}", self.point.join(name).display()));
             }

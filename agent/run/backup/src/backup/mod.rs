@@ -102,7 +102,7 @@ pub fn last_backup(settings: &Settings) -> Result<Option<Snapshot>, DataError> {
         output::print("the newest data stays where it is, so no snapshot is needed");
         return Ok(None);
     };
-    let directory = Directory::find(settings)?;
+    let directory = Directory::find_whole(settings)?;
     // The instance may have failed because its start refused this directory. Another host would then start with it.
     if settings.after_crash && directory.has_content()? && !last_start::was_used(settings, &directory)? {
         return Err(DataError::NoGeneration { path: directory.path, generation: settings.generation });

@@ -71,12 +71,7 @@ pub(crate) fn around<T>(
     settings: &Settings,
     prepare: impl FnOnce() -> Result<T, DataError>,
 ) -> Result<T, DataError> {
-    let directory = Directory::find(settings)?;
-    if directory.is_interrupted() {
-        // The lock undoes the unfinished restore.
-        directory.lock()?;
-    }
-    repair_record(settings, &directory)?;
+    repair_record(settings, &Directory::find_whole(settings)?)?;
     let prepared = prepare()?;
     if let Err(error) = remember(settings, &Directory::find(settings)?) {
         output::print(&format!("can't remember this start with {}: {error}", settings.path));

@@ -13,11 +13,10 @@ pub(super) mod walk;
 mod writers;
 
 use crate::{DataError, Settings};
-use access::Access;
-use holdfast_common::{files::sync_parent, kernel::sync_tree, mounts};
+use holdfast_common::mounts;
 use record::Record;
 use rustix::{
-    fs::{CWD, FlockOperation, RenameFlags, StatVfs, StatVfsMountFlags, flock, renameat_with, statvfs},
+    fs::{FlockOperation, StatVfs, StatVfsMountFlags, flock, statvfs},
     io::Errno,
 };
 use std::{

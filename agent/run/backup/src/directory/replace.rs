@@ -5,7 +5,7 @@
 //! new record, whoever locks it next undoes them.
 
 use super::{Directory, Work, access::Access, copy_owner, record::Record};
-use crate::{DataError, output};
+use crate::{DataError, Settings, output};
 use holdfast_common::{files, kernel::sync_tree};
 use holdfast_mirror::{exchange::Renames, if_exists};
 use rustix::{
@@ -184,6 +184,15 @@ impl Directory {
             self.path.display()
         ));
         sync(&self.path)
+    }
+
+    /// As [`Self::find`], for those who change the record. An unfinished replacement is undone first.
+    pub fn find_whole(settings: &Settings) -> Result<Self, DataError> {
+        let directory = Self::find(settings)?;
+        if directory.is_interrupted() {
+            directory.lock()?;
+        }
+        Ok(directory)
     }
 
     pub fn is_interrupted(&self) -> bool {

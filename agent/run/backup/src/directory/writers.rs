@@ -1,12 +1,10 @@
-//! Finds a file that another process writes to. A restore has its own PID namespace, so it can't read that from /proc.
+//! Waits for other processes that write to the directory. A restore has its own PID namespace, so it can't find them in /proc.
 
 use super::{Directory, walk::walk};
-use crate::DataError;
+use crate::output;
 use rustix::fs::{Mode, OFlags};
 use std::{io, os::fd::AsRawFd as _, path::Path, thread, time::Duration};
 
-/// A short job, or a workload that is being stopped, closes its files within this time.
-const CLOSED_WITHIN: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(100);
 /// The `fcntl` command that chooses the signal for a broken lease.
 const F_SETSIG: libc::c_int = 10;
@@ -15,22 +13,24 @@ const LOCAL_FILE_SYSTEMS: [u32; 6] =
     [0xef53, 0x5846_5342, 0x9123_683e, 0x2fc1_2fc1, 0xf2f5_2010, 0x0102_1994];
 
 impl Directory {
-    /// # Errors
-    /// A process has one of the files open or mapped for writing. It would continue to write to the replaced file.
-    pub fn check_no_writer(&self) -> Result<(), DataError> {
-        let names = self.entries(&self.path).unwrap_or_default();
-        let entries = names.iter().flat_map(|name| walk(&self.path.join(name))).flatten();
-        let mut waited = Duration::ZERO;
-        for file in entries.filter(|entry| entry.metadata.is_file()) {
+    /// Returns once no process has one of the files open or mapped for writing. It would continue to write to the replaced
+    /// file. A failure instead of the wait would move the service away from that process.
+    pub fn await_writers(&self) {
+        let written = || {
+            let names = self.entries(&self.path).unwrap_or_default();
+            let mut entries = names.iter().flat_map(|name| walk(&self.path.join(name))).flatten();
+            entries.find(|entry| entry.metadata.is_file() && is_written(&entry.path))
+        };
+        while let Some(file) = written() {
+            output::print(&format!(
+                "the restore waits, because another process has {} open for writing: stop that process (`fuser` names it), \
+                 or run `holdfast backup cancel`",
+                file.path.display()
+            ));
             while is_written(&file.path) {
-                if waited >= CLOSED_WITHIN {
-                    return Err(DataError::OpenForWriting { path: file.path });
-                }
                 thread::sleep(POLL);
-                waited += POLL;
             }
         }
-        Ok(())
     }
 }
 

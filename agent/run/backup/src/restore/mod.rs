@@ -120,13 +120,12 @@ pub fn restore(settings: &Settings, snapshot: Option<&str>) -> Result<Restored, 
         let (workload, path) = (settings.workload.clone(), directory.path);
         return Err(DataError::NotMounted { workload, path, mount_point });
     }
-    directory.check_no_writer()?;
     let mut listing = restic.listing()?;
     let repository = restic.repository.to_text();
     if let Some(id) = snapshot {
         let found = snapshot::find(listing.snapshots, id, &repository);
         let snapshot = found.map_err(|missing| listing.damage.unwrap_or(missing))?;
-        let replaced = restore_snapshot(&restic, settings, &directory, &snapshot)?;
+        let replaced = restore_when(&restic, settings, &directory, &snapshot, Directory::await_writers)?;
         return Ok(Restored::Snapshot { snapshot, replaced });
     }
     listing.snapshots.retain(|snapshot| snapshot.belongs_to(settings) && !snapshot.after_crash);
@@ -266,6 +265,18 @@ pub(crate) fn restore_snapshot(
     directory: &Directory,
     snapshot: &Snapshot,
 ) -> Result<Option<PathBuf>, DataError> {
+    // No operator is there to stop a writer, and the data that is replaced is outdated or damaged.
+    restore_when(restic, settings, directory, snapshot, |_| ())
+}
+
+/// `await_turn` is called between the download and the replacement.
+fn restore_when(
+    restic: &Restic<'_>,
+    settings: &Settings,
+    directory: &Directory,
+    snapshot: &Snapshot,
+    await_turn: fn(&Directory),
+) -> Result<Option<PathBuf>, DataError> {
     directory.create_parents()?;
     let work = directory.lock()?;
     let restic = restic.hold(directory, &work)?;
@@ -293,6 +304,7 @@ pub(crate) fn restore_snapshot(
     }
     let began_empty = fs::read_dir(&new).is_ok_and(|mut entries| entries.next().is_none());
     let record = Record { from: Some(from), began_empty, ..Record::of(settings) };
+    await_turn(directory);
     let kept = directory.replace(&new, &inner, &record)?;
     for directory in inner.iter().map(|(mount, _)| mount).chain([directory]) {
         directory.restrict_copies();
