@@ -1,18 +1,18 @@
 //! Checks that this host has the address that its agent announces.
 
-use crate::{Finding, NodeProbe, ProbeContext};
-use futures::{FutureExt as _, future::BoxFuture};
+use crate::{Finding, NodeProbe};
+use futures::FutureExt as _;
 use holdfast_node::own_address::Announced;
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 const NAME: &str = "address";
 
-pub const PROBE: NodeProbe =
-    NodeProbe { name: NAME, within: Duration::from_secs(1), hangs: "The agent is overloaded.", run };
-
-fn run(context: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
-    async move { vec![judge(&context.identity.address.announced())] }.boxed()
-}
+pub const PROBE: NodeProbe = NodeProbe {
+    name: NAME,
+    within: Duration::from_secs(1),
+    hangs: "The agent is overloaded.",
+    run: |context| async move { vec![judge(&context.identity.address.announced())] }.boxed(),
+};
 
 fn judge(announced: &Announced) -> Finding {
     let address = &announced.address;

@@ -2,7 +2,7 @@
 
 use crate::{Finding, NodeProbe, ProbeContext};
 use cluster_core::ledger::{AlertingConfig, SecretRef, Setting};
-use futures::{FutureExt as _, future::BoxFuture};
+use futures::FutureExt as _;
 use holdfast_notify::secret::SecretValue;
 use std::{sync::Arc, time::Duration};
 
@@ -12,16 +12,13 @@ pub const PROBE: NodeProbe = NodeProbe {
     name: NAME,
     within: Duration::from_secs(2),
     hangs: "The disk with the secrets of channels doesn't answer: look at the kernel's log.",
-    run,
+    run: |context| run(context).boxed(),
 };
 
-fn run(context: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
-    async move {
-        let may_lead = context.live.borrow().voters.contains_key(&context.identity.node);
-        let secrets = context.read(|ledger| secrets(&ledger.alerting));
-        if may_lead { unreadable(secrets).await } else { Vec::new() }
-    }
-    .boxed()
+async fn run(context: Arc<ProbeContext>) -> Vec<Finding> {
+    let may_lead = context.live.borrow().voters.contains_key(&context.identity.node);
+    let secrets = context.read(|ledger| secrets(&ledger.alerting));
+    if may_lead { unreadable(secrets).await } else { Vec::new() }
 }
 
 /// Each secret with the name of its channel.

@@ -1,7 +1,7 @@
 //! How close this agent is to its limits on open files and processes.
 
 use crate::{Finding, NodeProbe, ProbeContext, thread};
-use futures::{FutureExt as _, future::BoxFuture};
+use futures::FutureExt as _;
 use procfs::{Current as _, LoadAverage};
 use rustix::process::{Resource, getrlimit};
 use std::{fs, path::Path, sync::Arc, time::Duration};
@@ -16,16 +16,13 @@ pub const PROBE: NodeProbe = NodeProbe {
     name: NAME,
     within: Duration::from_secs(2),
     hangs: "/proc doesn't answer. Check `dmesg`.",
-    run,
+    run: |context| run(context).boxed(),
 };
 
-fn run(_: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
-    async move {
-        let found = thread::run(probe).await;
-        let failed = |why| vec![Finding::failed(NAME, format!("They can't be read: {why}."), PROBE.hangs)];
-        found.unwrap_or_else(failed)
-    }
-    .boxed()
+async fn run(_: Arc<ProbeContext>) -> Vec<Finding> {
+    let found = thread::run(probe).await;
+    let failed = |why| vec![Finding::failed(NAME, format!("They can't be read: {why}."), PROBE.hangs)];
+    found.unwrap_or_else(failed)
 }
 
 fn probe() -> Vec<Finding> {

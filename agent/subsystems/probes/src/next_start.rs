@@ -1,7 +1,7 @@
 //! Whether the agent could start again: runs `holdfast agent --check` with this agent's flags and environment.
 
 use crate::{Finding, NodeProbe, ProbeContext};
-use futures::{FutureExt as _, future::BoxFuture};
+use futures::FutureExt as _;
 use holdfast_guard::sys;
 use holdfast_process::Kill;
 use std::{process::Command, sync::Arc, time::Duration};
@@ -14,20 +14,17 @@ pub const PROBE: NodeProbe = NodeProbe {
     name: NAME,
     within: Duration::from_secs(5),
     hangs: "Run `holdfast agent --check` on this host. It may wait for a disk, or for the names in join.seeds.",
-    run,
+    run: |context| run(context).boxed(),
 };
 
-fn run(context: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
-    async move {
-        let Some(arguments) = &context.start_arguments else { return Vec::new() };
-        let mut command = Command::new(sys::program(&context.exe));
-        command.args(arguments).arg("--check");
-        vec![match holdfast_process::output(command, Kill::Process).await {
-            Ok(output) => judge(output.status.code(), &String::from_utf8_lossy(&output.stderr)),
-            Err(error) => judge(None, &error.to_string()),
-        }]
-    }
-    .boxed()
+async fn run(context: Arc<ProbeContext>) -> Vec<Finding> {
+    let Some(arguments) = &context.start_arguments else { return Vec::new() };
+    let mut command = Command::new(sys::program(&context.exe));
+    command.args(arguments).arg("--check");
+    vec![match holdfast_process::output(command, Kill::Process).await {
+        Ok(output) => judge(output.status.code(), &String::from_utf8_lossy(&output.stderr)),
+        Err(error) => judge(None, &error.to_string()),
+    }]
 }
 
 fn judge(code: Option<i32>, errors: &str) -> Finding {

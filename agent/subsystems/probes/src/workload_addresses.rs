@@ -6,10 +6,7 @@ use crate::{
     names,
 };
 use cluster_core::ledger::{AddressSpec, Ledger, Mark, Workload};
-use futures::{
-    FutureExt as _,
-    future::{BoxFuture, join_all},
-};
+use futures::{FutureExt as _, future::join_all};
 use holdfast_node::directory;
 use std::{
     collections::BTreeSet,
@@ -22,8 +19,12 @@ const NAME: &str = "workload addresses";
 const ADDRESSES_MAX: usize = 32;
 const PORTS_MAX: usize = 4;
 
-pub const PROBE: NodeProbe =
-    NodeProbe { name: NAME, within: super::LONGEST, hangs: "Some addresses don't answer.", run };
+pub const PROBE: NodeProbe = NodeProbe {
+    name: NAME,
+    within: super::LONGEST,
+    hangs: "Some addresses don't answer.",
+    run: |context| run(context).boxed(),
+};
 
 struct Target {
     workload: String,
@@ -34,26 +35,22 @@ struct Target {
     address: Option<AddressSpec>,
 }
 
-fn run(context: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
-    async move {
-        let (targets, all) = context.read(targets);
-        let domain = directory::domain(&context.identity.cluster_name);
-        let own_name = format!("{}.node.{domain}", context.identity.node);
-        let has_names = !targets.is_empty()
-            && context.identity.dns.is_some()
-            && names::resolve(&own_name).await.is_some();
-        let cluster = has_names.then_some(context.identity.cluster_name.as_str());
-        let mut found = join_all(targets.iter().map(|target| probe(target, cluster))).await;
-        found.extend(targets.iter().filter_map(missing_route));
-        if all > targets.len() {
-            found.push(Finding::ok(
-                NAME,
-                format!("{ADDRESSES_MAX} of {all} addresses were tried, chosen by chance."),
-            ));
-        }
-        found
+async fn run(context: Arc<ProbeContext>) -> Vec<Finding> {
+    let (targets, all) = context.read(targets);
+    let domain = directory::domain(&context.identity.cluster_name);
+    let own_name = format!("{}.node.{domain}", context.identity.node);
+    let has_names =
+        !targets.is_empty() && context.identity.dns.is_some() && names::resolve(&own_name).await.is_some();
+    let cluster = has_names.then_some(context.identity.cluster_name.as_str());
+    let mut found = join_all(targets.iter().map(|target| probe(target, cluster))).await;
+    found.extend(targets.iter().filter_map(missing_route));
+    if all > targets.len() {
+        found.push(Finding::ok(
+            NAME,
+            format!("{ADDRESSES_MAX} of {all} addresses were tried, chosen by chance."),
+        ));
     }
-    .boxed()
+    found
 }
 
 /// Also returns the number of all addresses. Of too many, each run takes another part.

@@ -115,8 +115,22 @@ impl Sender for Config {
         format!("{}:{}", self.host, self.port())
     }
 
+    /// # Errors
+    /// A setting is invalid, such as an address.
     fn check(&self) -> Result<(), AnyError> {
-        self.check()
+        mail::address(&self.from)?;
+        if self.to.is_empty() || self.to.len() > RECIPIENTS_MAX {
+            bail!("`to` must have 1 to {RECIPIENTS_MAX} addresses, not {}", self.to.len());
+        }
+        if self.username.is_some() != self.password.is_some() {
+            bail!("an smtp channel has both `username` and `password`, or neither");
+        }
+        if let Some(hello) = &self.hello
+            && (hello.len() > HELLO_CHARS || !hello.bytes().all(|b| b.is_ascii_graphic()))
+        {
+            bail!("`hello` isn't a host's name; write one like \"alerts.example.org\"");
+        }
+        self.to.iter().try_for_each(|to| mail::address(to).map(|_| ()))
     }
 
     fn deliver<'a>(&'a self, attempt: Attempt<'a>) -> BoxFuture<'a, Result<String, SendError>> {
@@ -163,24 +177,6 @@ impl Config {
             Tls::Implicit => 465,
             Tls::None => 25,
         })
-    }
-
-    /// # Errors
-    /// A setting is invalid, such as an address.
-    pub fn check(&self) -> Result<(), AnyError> {
-        mail::address(&self.from)?;
-        if self.to.is_empty() || self.to.len() > RECIPIENTS_MAX {
-            bail!("`to` must have 1 to {RECIPIENTS_MAX} addresses, not {}", self.to.len());
-        }
-        if self.username.is_some() != self.password.is_some() {
-            bail!("an smtp channel has both `username` and `password`, or neither");
-        }
-        if let Some(hello) = &self.hello
-            && (hello.len() > HELLO_CHARS || !hello.bytes().all(|b| b.is_ascii_graphic()))
-        {
-            bail!("`hello` isn't a host's name; write one like \"alerts.example.org\"");
-        }
-        self.to.iter().try_for_each(|to| mail::address(to).map(|_| ()))
     }
 
     /// The name in EHLO. A host without a name uses the domain of `from`, since many servers refuse clients that send a

@@ -7,7 +7,7 @@ use cluster_core::{
     ids::{InstanceId, RequestId},
     ledger::{Body, InstanceState, Ledger, Outdated, OutdatedPart},
 };
-use futures::{FutureExt as _, future::BoxFuture};
+use futures::FutureExt as _;
 use holdfast_node::LocalNode;
 use rustix::time::{ClockId, clock_gettime};
 use scan::Scan;
@@ -27,7 +27,7 @@ pub const PROBE: NodeProbe = NodeProbe {
     name: NAME,
     within: Duration::from_secs(5),
     hangs: "A process or a file system hangs. Look for processes in state D (`ps ax`), and check `dmesg`.",
-    run,
+    run: |context| run(context).boxed(),
 };
 
 struct Survey {
@@ -81,21 +81,18 @@ async fn unable_to_start(local: &LocalNode, found: &[Outdated]) -> io::Result<Ve
     Ok(findings.collect())
 }
 
-fn run(context: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
-    async move {
-        match Survey::take(&context).await {
-            Ok(survey) => {
-                let _repeated_by_watch =
-                    tokio::time::timeout(PROBE_REPORTS_WITHIN, survey.report(&context)).await;
-                survey.findings()
-            }
-            Err(error) => {
-                let found = format!("The processes can't be examined: {error}.");
-                vec![Finding::warning(NAME, found, "Check that /proc and data_dir are readable.")]
-            }
+async fn run(context: Arc<ProbeContext>) -> Vec<Finding> {
+    match Survey::take(&context).await {
+        Ok(survey) => {
+            let _repeated_by_watch =
+                tokio::time::timeout(PROBE_REPORTS_WITHIN, survey.report(&context)).await;
+            survey.findings()
+        }
+        Err(error) => {
+            let found = format!("The processes can't be examined: {error}.");
+            vec![Finding::warning(NAME, found, "Check that /proc and data_dir are readable.")]
         }
     }
-    .boxed()
 }
 
 async fn survey_and_report(local: &LocalNode) -> io::Result<Survey> {

@@ -117,8 +117,20 @@ impl Sender for Config {
         self.address()
     }
 
+    /// Checks all settings except the password, which can be in a file or a variable.
+    ///
+    /// # Errors
+    /// A setting is invalid. The message names it.
     fn check(&self) -> Result<(), AnyError> {
-        self.check()
+        check_field("system_id", &self.system_id, SYSTEM_ID_CHARS)?;
+        if let Some(system_type) = &self.system_type {
+            check_field("system_type", system_type, SYSTEM_TYPE_CHARS)?;
+        }
+        if let Some(from) = &self.from {
+            let (ton, ..) = source(from);
+            check_field("from", from, if ton == Ton::Alphanumeric { NAME_CHARS } else { NUMBER_CHARS })?;
+        }
+        numbers::check(&self.to)
     }
 
     /// How many characters a text message holds depends on its alphabet.
@@ -165,22 +177,6 @@ impl Config {
     #[must_use]
     pub fn address(&self) -> String {
         tcp::address(&self.server, if self.tls == Tls::None { PORT } else { TLS_PORT })
-    }
-
-    /// Checks all settings except the password, which can be in a file or a variable.
-    ///
-    /// # Errors
-    /// A setting is invalid. The message names it.
-    pub fn check(&self) -> Result<(), AnyError> {
-        check_field("system_id", &self.system_id, SYSTEM_ID_CHARS)?;
-        if let Some(system_type) = &self.system_type {
-            check_field("system_type", system_type, SYSTEM_TYPE_CHARS)?;
-        }
-        if let Some(from) = &self.from {
-            let (ton, ..) = source(from);
-            check_field("from", from, if ton == Ton::Alphanumeric { NAME_CHARS } else { NUMBER_CHARS })?;
-        }
-        numbers::check(&self.to)
     }
 }
 

@@ -73,8 +73,13 @@ impl Sender for Config {
         http::host(self.url.as_deref().unwrap_or(URL))
     }
 
+    /// Twilio requires country codes.
     fn check(&self) -> Result<(), AnyError> {
-        self.check()
+        let from = &self.from;
+        if from.len() > SHORT_CODE_DIGITS && from.bytes().all(|b| b.is_ascii_digit()) {
+            bail!("`from` has no country code; write it with + and the country code, like +1{from}");
+        }
+        numbers::check_international(&self.to)
     }
 
     fn deliver<'a>(&'a self, attempt: Attempt<'a>) -> BoxFuture<'a, Result<String, SendError>> {
@@ -83,18 +88,6 @@ impl Sender for Config {
 
     fn preview_body(&self, _message: &Message, _now: WallTime) -> Result<Option<String>, SendError> {
         Ok(None)
-    }
-}
-
-impl Config {
-    /// # Errors
-    /// A number has no country code, which Twilio requires.
-    pub fn check(&self) -> Result<(), AnyError> {
-        let from = &self.from;
-        if from.len() > SHORT_CODE_DIGITS && from.bytes().all(|b| b.is_ascii_digit()) {
-            bail!("`from` has no country code; write it with + and the country code, like +1{from}");
-        }
-        numbers::check_international(&self.to)
     }
 }
 
