@@ -18,7 +18,7 @@ pub const IN_MOUNT_POINT: &str = ".holdfast";
 /// What `chattr +i` and `chattr +a` set. Even root can't rename or remove such a file.
 const LOCKS: IFlags = IFlags::IMMUTABLE.union(IFlags::APPEND);
 
-/// Renames that happen completely or not at all. No target exists when its turn comes.
+/// Renames that happen completely or not at all. A rename must not overwrite a file.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Renames(Vec<(PathBuf, PathBuf)>);
 
@@ -107,7 +107,7 @@ pub fn name_for_kept(path: &Path) -> PathBuf {
 }
 
 /// Gives `directory` the entries and the access rights of `staged`, which is removed. The former entries move to the new
-/// directory `kept`, which is returned if there were any. After an error, `directory` has its former entries.
+/// directory `kept`, which is returned if there were any. If a rename fails, the earlier ones are rolled back.
 pub fn exchange_content(directory: &Path, staged: &Path, kept: PathBuf) -> Result<Option<PathBuf>, Error> {
     let about = fs::metadata(staged).at("read", staged)?;
     let names_in = |path: &Path| -> Result<Vec<_>, Error> {

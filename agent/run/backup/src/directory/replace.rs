@@ -1,8 +1,8 @@
 //! Puts new data in the place of the data directory, completely or not at all.
 //!
 //! An ordinary directory is exchanged as a whole. A mount point can't be renamed, so its entries are moved, and so are those
-//! of a directory with a mount point inside. Those renames are first listed in the work directory. Until the directory has its
-//! new record, whoever locks it next undoes them.
+//! of a directory with a mount point inside. The renames are first written to an undo log in the work directory. Writing the
+//! new record commits them. If a restore exits before that, the next process that takes the lock rolls them back.
 
 use super::{Directory, Work, access::Access, copy_owner, record::Record};
 use crate::{DataError, Settings, output};
@@ -26,7 +26,7 @@ const UNDO_FILE: &str = "undo-1";
 #[derive(Default)]
 struct Plan {
     renames: Renames,
-    /// Each first directory has the owner and the mode that the second one gets.
+    /// Pairs of source and target. The target gets the source's owner and mode.
     owners: Vec<(PathBuf, PathBuf)>,
 }
 
@@ -186,7 +186,7 @@ impl Directory {
         sync(&self.path)
     }
 
-    /// As [`Self::find`], for those who change the record. An unfinished replacement is undone first.
+    /// As [`Self::find`], but rolls back an unfinished replacement. Call it before you change the record.
     pub fn find_whole(settings: &Settings) -> Result<Self, DataError> {
         let directory = Self::find(settings)?;
         if directory.is_interrupted() {
@@ -200,7 +200,7 @@ impl Directory {
     }
 }
 
-/// The service's user may be able to write beside the data, so a file of another owner doesn't count.
+/// The service's user may be able to write beside the data, so a file of another owner is ignored.
 fn read_undo_file(path: &Path, base: &Path) -> io::Result<Option<(Option<Record>, Renames)>> {
     let Some(mut file) = if_exists(File::open(path))? else { return Ok(None) };
     if file.metadata()?.uid() != rustix::process::geteuid().as_raw() {
